@@ -7,12 +7,15 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
 	"syscall"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/text/cases"
+	"golang.org/x/text/unicode/norm"
 
 	"github.com/covey-dev/covey/node/client"
 )
@@ -34,9 +37,10 @@ type mapFolder struct {
 
 	mu       sync.Mutex
 	unsynced []string // paths of results
-	// spellings maps a name in lower case to the first result that has it, both as hashes.
-	// It is nil unless the file system ignores case.
+	// spellings maps a name, as folds leave it, to the first result that has it, both as hashes.
 	spellings map[uint64]uint64
+	// folds remove the differences between names that the file system ignores.
+	folds []func(string) string
 }
 
 var _ mapDestination = (*mapFolder)(nil)
@@ -57,8 +61,12 @@ func (f *mapFolder) open() (_ *mapJournal, hasResults bool, _ error) {
 	}
 	journal, err := openJournal(path, 0o666)
 	if _, err := os.Lstat(f.locate(strings.ToUpper(journalFile))); err == nil {
-		f.spellings = map[uint64]uint64{}
+		f.folds = append(f.folds, cases.Fold().String)
 	}
+	if runtime.GOOS == "darwin" || f.folds != nil { // é may be one character or two
+		f.folds = append(f.folds, norm.NFD.String)
+	}
+	f.spellings = map[uint64]uint64{}
 	return journal, hasResults, err
 }
 
@@ -87,7 +95,7 @@ func (f *mapFolder) prepare(name string, in *client.MapInput) {
 }
 
 // claim reports whether a result may replace or remove the file of its name. That file must not lie behind a
-// symbolic link, nor belong to a name that differs only in case and has claimed it first.
+// symbolic link, nor belong to a name that the file system takes for the same, and that has claimed it first.
 func (f *mapFolder) claim(name string) bool {
 	if !isResultName(name) {
 		return false
@@ -99,16 +107,30 @@ func (f *mapFolder) claim(name string) bool {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.spellings == nil {
+	if f.folds == nil {
 		return true
 	}
-	file := shortHash([]byte(strings.ToLower(name)))
-	spelling := shortHash([]byte(name))
-	if first, taken := f.spellings[file]; taken {
-		return first == spelling
+	if !f.claimSpellingLocked(name, name) {
+		return false
 	}
-	f.spellings[file] = spelling
+	for dir := filepath.Dir(name); dir != "."; dir = filepath.Dir(dir) {
+		if !f.claimSpellingLocked(dir, "/") { // results share a folder, however they spell it
+			return false
+		}
+	}
 	return true
+}
+
+// claimSpellingLocked reports whether owner is the first to use a path that the file system takes for the given one.
+func (f *mapFolder) claimSpellingLocked(path, owner string) bool {
+	for _, fold := range f.folds {
+		path = fold(path)
+	}
+	file := shortHash([]byte(path))
+	if _, taken := f.spellings[file]; !taken {
+		f.spellings[file] = shortHash([]byte(owner))
+	}
+	return f.spellings[file] == shortHash([]byte(owner))
 }
 
 // canCreate reports whether the file system takes a name, and no other result is in its way. A bucket can have both a and a/b.

@@ -37,7 +37,7 @@ func TestResultsDoNotFollowALinkOutOfTheFolder(t *testing.T) {
 	checkRefused(t, folder, "link/deep/a")
 }
 
-func TestKeysThatDifferInCaseDoNotShareAFile(t *testing.T) {
+func TestKeysThatDifferInCaseOrNormalizationDoNotShareAFile(t *testing.T) {
 	t.Parallel()
 	folder := &mapFolder{dir: t.TempDir()}
 	// The journal's second name imitates a file system that ignores case.
@@ -49,7 +49,7 @@ func TestKeysThatDifferInCaseDoNotShareAFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer journal.close()
-	for _, key := range []string{"A", "B"} {
+	for _, key := range []string{"A", "B", "caf\u00e9", "\u03c3", "D/1", "d/2"} {
 		var in client.MapInput
 		folder.prepare(key, &in)
 		if in.Err != nil {
@@ -57,4 +57,11 @@ func TestKeysThatDifferInCaseDoNotShareAFile(t *testing.T) {
 		}
 	}
 	checkRefused(t, folder, "a")
+	checkRefused(t, folder, "cafe\u0301")
+	checkRefused(t, folder, "\u03c2") // the other lower-case sigma
+	checkRefused(t, folder, "d")
+	var below client.MapInput
+	if folder.prepare("b/c", &below); below.Err == nil {
+		t.Error("the result B may be the folder of another")
+	}
 }
