@@ -28,7 +28,7 @@ func (n *Node) auditDenial(c auth.Caller, q permission.Request) {
 // auditBadJoin implements cluster.Config.OnBadJoin.
 func (n *Node) auditBadJoin(m *clusterpb.Member) {
 	n.audit.Add(&clusterpb.AuditRecord{
-		Action: "join", Object: "node/" + m.GetId(), Detail: "name=" + m.GetName() + " peer_address=" + m.GetPeerAddress(),
+		Action: "join", Object: "node/" + m.GetId(), Detail: "name=" + m.GetName() + " address=" + m.GetPeerAddress(),
 		Outcome: state.AuditDenied, Reason: auth.ErrBadToken.Error(),
 	})
 }

@@ -36,6 +36,7 @@ func checkPrintable(t *testing.T, kind protoreflect.FieldDescriptor, paths []str
 	t.Helper()
 	for _, path := range paths {
 		in := kind
+		path, _, _ = strings.Cut(path, "=")
 		for name := range strings.SplitSeq(path, ".") {
 			if in = in.Message().Fields().ByName(protoreflect.Name(name)); in == nil || in.Kind() == protoreflect.BytesKind {
 				t.Fatalf("%s has no printable field %s", kind.Name(), path)
@@ -70,9 +71,9 @@ func TestAuditDescribesChangesAndRefusalsOnce(t *testing.T) {
 		fmt.Fprintf(&got, "%d %s(%s) %s %s:%s %s(%s) %s\n", r.Seq, r.Actor.Id, r.Actor.Description, r.Action, r.App, r.Object, r.Outcome, r.Reason, r.Detail)
 	}
 	code := digest("code")[:12]
-	want := "1 covey() create :cluster/cluster-1 ok() \n" + `2 covey() join :node/n1 ok() name=host-n1 peer_address=127.0.0.1:7071
+	want := "1 covey() create :cluster/cluster-1 ok() \n" + `2 covey() join :node/n1 ok() name=host-n1 address=127.0.0.1:7071
 3 covey() create shop:token/CVKA1 ok() kind=access_key scopes=invoke description=ci
-4 CVKA1(ci) deploy shop:function/cart ok() version=1 runtime=go digest=` + code + ` env_names=A,B
+4 CVKA1(ci) deploy shop:function/cart ok() version=1 runtime=go digest=` + code + ` env=A,B
 5 CVKA1(ci) deploy shop:function/cart refused(invalid) runtime=?[2J digest=` + code + `
 6 CVKA1(ci) put shop:trigger/hook ok() function=cart auth=open
 7 CVKA1(ci) put shop:app/shop ok() limits=(functions=9)

@@ -16,8 +16,8 @@ import (
 // one that can hold a secret.
 type description struct {
 	action, app, object string
-	// details lists the paths of further fields, which appear if they are set. A map shows only
-	// its keys.
+	// details lists further fields as PATH or PATH=LABEL. Each appears if it is set, by default with the end
+	// of its path as the label. A map shows only its keys.
 	details string
 }
 
@@ -27,12 +27,12 @@ var bookkeeping = description{}
 // descriptions has an entry for each field of Command.op. A test enforces that.
 var descriptions = map[protoreflect.Name]description{
 	"bootstrap_cluster": {"create", "", "cluster/${cluster_id}", ""},
-	"require_features":  {"upgrade", "", "cluster", "names"},
-	"put_member":        {"join", "", "node/${member.id}", "member.name member.peer_address"},
+	"require_features":  {"upgrade", "", "cluster", ""},
+	"put_member":        {"join", "", "node/${member.id}", "member.name member.peer_address=address"},
 	"use_join_token":    {"join", "", "node/${node}", ""},
 	"remove_member":     {"delete", "", "node/${id}", ""},
 	"set_draining":      {"drain", "", "node/${id}", ""},
-	"update_member":     {"update", "", "node/${id}", "set_labels remove_labels never_vote"},
+	"update_member":     {"update", "", "node/${id}", "set_labels=labels remove_labels=removed-labels never_vote"},
 	"set_voters":        {"put", "", "voters", "voters"},
 	"pause_connection":  {"pause", "${app}", "connection/${name}", ""},
 	"put_token":         {"create", "${token.app}", "token/${token.id}", "token.kind token.ephemeral token.scopes token.uses token.description"},
@@ -48,15 +48,17 @@ var descriptions = map[protoreflect.Name]description{
 	"use_sealing_key":   {"put", "", "sealing-key", ""},
 	"deploy": {
 		"deploy", "${app}", "function/${name}",
-		"config.runtime config.artifacts.digest config.artifacts.image.reference keep_live config.env_names config.secrets config.secret_files config.network config.permissions.rules",
+		"config.runtime config.artifacts.digest config.artifacts.image.reference=image keep_live config.env_names=env " +
+			"config.secrets config.secret_files config.network config.permissions.rules=permissions",
 	},
 	"commit_release": {
 		"release", "${release.app}", "app/${release.app}",
-		"release.commit release.restores versions.function puts.resource.trigger.name deletes.resource.trigger.name deletes.resource.source.name",
+		"release.commit release.restores versions.function=functions puts.resource.trigger.name=triggers " +
+			"deletes.resource.trigger.name=deleted-triggers deletes.resource.source.name=deleted-sources",
 	},
 	"delete_function": {"delete", "${app}", "function/${name}", "with_triggers"},
 	"delete_version":  {"delete", "${version.app}", "function/${version.function}:${version.version}", ""},
-	"put_alias":       {"put", "${app}", "function/${function}:${alias.name}", "rollback alias.other alias.other_weight"},
+	"put_alias":       {"put", "${app}", "function/${function}:${alias.name}", "rollback alias.other=second-version alias.other_weight=weight"},
 	"delete_alias":    {"delete", "${app}", "function/${function}:${name}", ""},
 	// The tables of resources describe these two, unless the resource is missing.
 	"put":    {action: "put"},
@@ -101,9 +103,10 @@ func describe(before *View, cmd *clusterpb.Command, res *clusterpb.Result) *clus
 	if res.GetVersion() != 0 {
 		details = append(details, fmt.Sprint("version=", res.GetVersion()))
 	}
-	for path := range strings.FieldsSeq(how.details) {
+	for detail := range strings.FieldsSeq(how.details) {
+		path, label, _ := strings.Cut(detail, "=")
 		if value := field(path); value != "" {
-			details = append(details, path[strings.LastIndex(path, ".")+1:]+"="+value)
+			details = append(details, cmp.Or(label, labelOf(path))+"="+value)
 		}
 	}
 	r.Detail = strings.Join(details, " ")
@@ -116,6 +119,11 @@ func describe(before *View, cmd *clusterpb.Command, res *clusterpb.Result) *clus
 		return nil
 	}
 	return r
+}
+
+// labelOf spells the last field of a path like a flag.
+func labelOf(path string) string {
+	return strings.ReplaceAll(path[strings.LastIndex(path, ".")+1:], "_", "-")
 }
 
 // expand replaces each ${PATH} in template.
@@ -207,7 +215,7 @@ func formatValue(fd protoreflect.FieldDescriptor, v protoreflect.Value, rest str
 		for i, fields := 0, fd.Message().Fields(); i < fields.Len(); i++ {
 			name := string(fields.Get(i).Name())
 			if values := fieldValues(v.Message(), name); len(values) > 0 {
-				parts = append(parts, name+"="+strings.Join(values, ","))
+				parts = append(parts, labelOf(name)+"="+strings.Join(values, ","))
 			}
 		}
 		return []string{"(" + strings.Join(parts, " ") + ")"}

@@ -30,7 +30,7 @@ func TestAuditLogFits100Columns(t *testing.T) {
 	t.Parallel()
 	records := []wire.AuditRecord{{
 		Time: time.Now(), Actor: "01MBE2SF24KG8EF86XT6FB9KT7", ActorDescription: "first admin token", Address: "192.0.2.7",
-		Action: "delete", Object: "node/cd8b2a4d-777a-8d37-8cd5-487aa9565e71", Outcome: "ok", Detail: "name=rack-1 peer_address=192.0.2.1:7071",
+		Action: "delete", Object: "node/cd8b2a4d-777a-8d37-8cd5-487aa9565e71", Outcome: "ok", Detail: "name=rack-1 address=192.0.2.1:7071",
 	}, {Actor: "01MBE2SF24KG8EF86XT6N843P6", ActorDescription: "join token for ephemeral nodes of the night's batch", Outcome: "ok"}}
 	var got strings.Builder
 	if err := auditTable(records).writeWithin(&got, 100); err != nil {
