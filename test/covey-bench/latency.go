@@ -88,7 +88,7 @@ func steadyLoads() []steadyLoad {
 }
 
 // latency returns the steps that compare what callers feel on Covey and behind HAProxy. They take
-// over an hour, so they run only if -parts or -only names them.
+// most of an hour, so they run only if -parts or -only names them.
 func (b *bench) latency() (steps []step) {
 	if b.only.String() == "" && b.parts == "" {
 		return nil

@@ -77,7 +77,7 @@ func (o options) plan() plan {
 		}
 	}
 	return plan{
-		timeout: 6 * time.Minute, rounds: cmp.Or(o.rounds, 3), each: time.Second, steady: time.Minute, bytes: []int{100, 1 << 20}, callers: []int{1, 64},
+		timeout: 6 * time.Minute, rounds: cmp.Or(o.rounds, 3), each: time.Second, steady: 40 * time.Second, bytes: []int{100, 1 << 20}, callers: []int{1, 64},
 		colds: 20, starts: o.sized(64), kills: 3, observers: o.sized(100), idleWindow: 5 * time.Second,
 		events: 500, backlog: o.sized(200_000), kafkaEvents: o.sized(500_000), grown: []int{3, 7}, grownBacklog: o.sized(100_000),
 		imageBytes: 256 << 20, advisories: 250_000, objects: o.sized(10_000), puts: o.sized(30_000), items: o.sized(1_000_000),
@@ -134,7 +134,7 @@ func run(args []string) (err error) {
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.BoolVar(&o.quick, "quick", false, "run shortened benchmarks")
 	flags.IntVar(&o.shrink, "shrink", 1, "divide the large rates and counts by this, for a small machine")
-	flags.IntVar(&o.rounds, "rounds", 0, "measure so many rounds instead of three, to see a small difference")
+	flags.IntVar(&o.rounds, "rounds", 0, "measure so many rounds instead of three; the tables say so")
 	flags.Float64Var(&o.tolerance, "tolerance", 0, "fail a scaling row whose good calls are more than so many points from the simulator's")
 	flags.DurationVar(&o.quiet, "quiet", defaultQuiet, "how long the handlers have no call; a short time also shortens their other waits")
 	flags.StringVar(&o.parts, "parts", "", "comma-separated parts to run")
@@ -264,6 +264,9 @@ func (b *bench) runSteps(ctx context.Context, steps []step) error {
 	stamp := results.Stamp(ctx, ".")
 	if b.quick || b.shrink > 1 || b.quiet < defaultQuiet {
 		stamp += " This run was shortened."
+	}
+	if b.options.rounds > 0 {
+		stamp += fmt.Sprintf(" Runs for each figure: %d.", b.options.rounds)
 	}
 	fmt.Println(stamp)
 	var errs []error
