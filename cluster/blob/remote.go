@@ -281,6 +281,7 @@ func (s *Store) CollectRemote(ctx context.Context, grace time.Duration) (int, er
 	if len(due) == 0 {
 		return 0, nil
 	}
+	asked := time.Now()
 	if named, err = s.referenced(ctx); err != nil { // a listing can take long
 		return 0, err
 	}
@@ -289,7 +290,7 @@ func (s *Store) CollectRemote(ctx context.Context, grace time.Duration) (int, er
 	deletes.SetLimit(remoteConcurrency)
 	for _, o := range due {
 		s.mu.Lock()
-		needed := s.pins[o.digest] > 0 || time.Since(s.leases[o.digest]) < leaseTime || named[o.digest]
+		needed := named[o.digest] || s.protectedLocked(o.digest, asked) // a write may have committed since
 		s.mu.Unlock()
 		if running.Err() == nil && (o.superseded || !needed) {
 			deleted++
