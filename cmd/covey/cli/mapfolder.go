@@ -61,10 +61,9 @@ func (f *mapFolder) open() (_ *mapJournal, hasResults bool, _ error) {
 	}
 	journal, err := openJournal(path, 0o666)
 	if _, err := os.Lstat(f.locate(strings.ToUpper(journalFile))); err == nil {
-		f.folds = append(f.folds, cases.Fold().String)
-	}
-	if runtime.GOOS == "darwin" || f.folds != nil { // é may be one character or two
-		f.folds = append(f.folds, norm.NFD.String)
+		f.folds = []func(string) string{norm.NFD.String, cases.Fold().String, norm.NFD.String} // Unicode's canonical caseless match
+	} else if runtime.GOOS == "darwin" { // é may be one character or two
+		f.folds = []func(string) string{norm.NFD.String}
 	}
 	f.spellings = map[uint64]uint64{}
 	return journal, hasResults, err
