@@ -100,14 +100,17 @@ func (e *Executor) Scaling(key Key) (s Scaling) {
 func (p *pool) explainWarmthLocked(now time.Time, kept int) string {
 	wanted := p.wantedLocked(now)
 	start := p.startTimeLocked().Round(10 * time.Millisecond)
-	var why string
+	var why, cost string
+	if start > 0 {
+		cost = fmt.Sprint("; a start takes ", start)
+	}
 	switch {
 	case p.warmth.handed.active(now):
 		why = "it takes over from a node that stops"
 	case wanted > 0 && p.spec.Load().Spare:
-		why = fmt.Sprintf("a spare in case a node fails; a start takes %v", start)
+		why = "a spare in case a node fails" + cost
 	case wanted > 0:
-		why = fmt.Sprintf("recent peak of instances: %d; a start takes %v", wanted, start)
+		why = fmt.Sprintf("recent peak of instances: %d%s", wanted, cost)
 	case kept > 0 && start >= keepalive.SlowStart:
 		why = fmt.Sprintf("a start takes %v, so idle instances stay for a day unless their memory is needed", start)
 	}

@@ -77,7 +77,7 @@ func TestAuditDescribesChangesAndRefusalsOnce(t *testing.T) {
 5 CVKA1(ci) deploy shop:function/cart refused(invalid) runtime=?[2J digest=` + code + `
 6 CVKA1(ci) put shop:trigger/hook ok() function=cart auth=open
 7 CVKA1(ci) put shop:app/shop ok() limits=(functions=9)
-8 CVKA1(ci) delete :token refused(not_found) ` + `
+8 CVKA1(ci) delete :token refused(not found) ` + `
 9 CVKA1(ci) delete shop:token/CVKA1 ok() description=ci
 `
 	if got.String() != want {

@@ -113,7 +113,8 @@ func describe(before *View, cmd *clusterpb.Command, res *clusterpb.Result) *clus
 	if refusal := res.GetRefusal(); refusal != nil {
 		// The refusal's message is unsuitable, because it can quote any input.
 		r.Outcome = AuditRefused
-		r.Reason = strings.ToLower(strings.TrimPrefix(refusal.GetCode().String(), "REFUSAL_CODE_"))
+		code := strings.TrimPrefix(refusal.GetCode().String(), "REFUSAL_CODE_")
+		r.Reason = strings.ReplaceAll(strings.ToLower(code), "_", " ")
 	}
 	if !refine(before, cmd, r) {
 		return nil

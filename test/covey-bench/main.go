@@ -266,7 +266,7 @@ func (b *bench) runSteps(ctx context.Context, steps []step) error {
 		stamp += " This run was shortened."
 	}
 	if b.options.rounds > 0 {
-		stamp += fmt.Sprintf(" Runs for each figure: %d.", b.options.rounds)
+		stamp += fmt.Sprintf(" Rounds: %d instead of three.", b.options.rounds)
 	}
 	fmt.Println(stamp)
 	var errs []error
