@@ -97,7 +97,7 @@ bench: build examples ## fill docs/internals/benchmarks.md (root, an hour; PARTS
 	$(GO) build -ldflags '-s -w' -o build/ ./test/covey-bench
 	unshare --net sh -c 'ip link set lo up && exec build/covey-bench "$$@"' - \
 		$(if $(QUICK),-quick) $(if $(QUIET),-quiet $(QUIET)) $(if $(ROUNDS),-rounds $(ROUNDS)) -parts '$(PARTS)' -only '$(value ONLY)' -baseline '$(BASELINE)' \
-		$(if $(QUICK)$(QUIET)$(value ONLY)$(BASELINE),,-write docs/internals/benchmarks.md)
+		$(if $(QUICK)$(QUIET)$(ROUNDS)$(value ONLY)$(BASELINE),,-write docs/internals/benchmarks.md)
 
 sim: ## fill the simulator's tables (PARTS=steady,large,sweeps,scaling,random; QUICK=1 only prints; HUGE=1 adds 10,000 nodes)
 	$(GO) run ./test/covey-sim -parts '$(PARTS)' $(if $(QUICK),-quick,-write docs/internals) $(if $(HUGE),-huge)

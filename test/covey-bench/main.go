@@ -134,7 +134,7 @@ func run(args []string) (err error) {
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.BoolVar(&o.quick, "quick", false, "run shortened benchmarks")
 	flags.IntVar(&o.shrink, "shrink", 1, "divide the large rates and counts by this, for a small machine")
-	flags.IntVar(&o.rounds, "rounds", 0, "measure so many rounds instead of three; the tables say so")
+	flags.IntVar(&o.rounds, "rounds", 0, "measure so many rounds instead of three, to see a small difference")
 	flags.Float64Var(&o.tolerance, "tolerance", 0, "fail a scaling row whose good calls are more than so many points from the simulator's")
 	flags.DurationVar(&o.quiet, "quiet", defaultQuiet, "how long the handlers have no call; a short time also shortens their other waits")
 	flags.StringVar(&o.parts, "parts", "", "comma-separated parts to run")
@@ -264,9 +264,6 @@ func (b *bench) runSteps(ctx context.Context, steps []step) error {
 	stamp := results.Stamp(ctx, ".")
 	if b.quick || b.shrink > 1 || b.quiet < defaultQuiet {
 		stamp += " This run was shortened."
-	}
-	if b.options.rounds > 0 {
-		stamp += fmt.Sprintf(" Rounds: %d instead of three.", b.options.rounds)
 	}
 	fmt.Println(stamp)
 	var errs []error
