@@ -3,11 +3,16 @@ package bucket_test
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"errors"
+	"fmt"
 	"strings"
 	"sync"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/errdefs"
@@ -187,5 +192,49 @@ func TestContentIsCutIntoPieces(t *testing.T) {
 	}
 	if _, err := f.Put(t.Context(), pictures, "y", bytes.NewReader(random(41<<10)), bucket.WriteOptions{}); !errors.Is(err, errdefs.ErrTooLarge) {
 		t.Errorf("too many pieces: %v", err)
+	}
+}
+
+// The commit tests each part's revision. Only the parts' records are written, because their data would be 5 GB.
+func TestLargestCompletionFitsIntoATransaction(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	in := bucket.Bucket{App: strings.Repeat("a", 63), Name: strings.Repeat("b", 63)}
+	u, err := f.Begin(t.Context(), in, &eventspb.Upload{
+		Key: strings.Repeat("k", bucket.MaxKey), Metadata: map[string]string{"m": strings.Repeat("v", bucket.MaxMetadata-1)},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var last *eventspb.Txn
+	f.items.Before = func(txn *eventspb.Txn) error { last = txn; return nil }
+	if _, err := f.PutPart(t.Context(), in, u, 1, strings.NewReader("x"), nil); err != nil {
+		t.Fatal(err)
+	}
+	keyspace := last.GetPuts()[0].GetKeyspace()
+	var parts eventspb.Txn
+	for number := 1; number <= bucket.MaxPieces; number++ {
+		key := fmt.Sprintf("%05d", number)
+		digest := sha256.Sum256([]byte(key))
+		value, err := proto.Marshal(&eventspb.Object{
+			Bytes: bucket.MinPartSize, Pieces: []*eventspb.Piece{{Digest: digest[:], Bytes: bucket.MinPartSize}},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		parts.Puts = append(parts.Puts, &eventspb.Put{Keyspace: keyspace, Key: key, Value: value})
+	}
+	if _, err := f.items.Commit(t.Context(), &parts); err != nil {
+		t.Fatal(err)
+	}
+
+	if _, err := f.Complete(t.Context(), in, u, bucket.Completion{}); err != nil {
+		t.Fatal(err)
+	}
+	if tested := len(last.GetConditions()); tested <= bucket.MaxPieces {
+		t.Fatalf("the commit has only %d conditions", tested)
+	}
+	if size := proto.Size(last); size > events.MaxTxnBytes*7/8 { // the rest is for tags and larger revisions
+		t.Errorf("the commit has %d bytes, and the limit is %d", size, events.MaxTxnBytes)
 	}
 }
