@@ -117,6 +117,42 @@ func TestOnlyTheirOwnWaitsLetCheapCallsRunTogether(t *testing.T) {
 	}
 }
 
+// Each call fetches for 300 ms and computes for 300 ms, on one CPU. The kernel reports waits for that CPU.
+func TestOnlyTheCallsOwnWaitsForACPUShortenTheirCost(t *testing.T) {
+	t.Parallel()
+	const phase = 300 * ms
+	for name, c := range map[string]struct {
+		calls, workers   int
+		computed, waited time.Duration
+	}{
+		"a runtime's thread waits beside the call": {calls: 1, computed: phase, waited: phase},
+		"the call waits for another program":       {calls: 1, computed: 2 * phase, waited: phase},
+		"two workers wait for each other":          {calls: 2, workers: 2, computed: 2 * phase, waited: 2 * phase},
+	} {
+		now := time.Unix(1000, 0)
+		p := NewPool(Limits{CPUs: 1, Share: 1, Concurrency: 10, Timeout: 30 * time.Second})
+		in := new(Instance)
+		p.Start(in)
+		p.Ready(now, in, Startup{Concurrency: 10, Window: 10, Memory: 1 << 30})
+		p.Observe(now, in, Observation{Workers: c.workers})
+		slots := make([]Slot, c.calls)
+		for i := range slots {
+			slots[i] = p.take(now, in, &Call{Class: Event})
+			slots[i].Handler = phase + c.computed
+		}
+		now = now.Add(phase)
+		p.Read(now, in, Usage{})
+		now = now.Add(c.computed)
+		for _, s := range slots {
+			p.Finish(now, s, s.Handler)
+		}
+		p.Read(now, in, Usage{Ran: time.Duration(c.calls) * phase, Waited: c.waited})
+		if got := p.Estimate(); got.Call.Round(ms) != 2*phase || got.CPU.Round(ms) != phase {
+			t.Errorf("%s: a call takes %v, and computes for %v of that", name, got.Call, got.CPU)
+		}
+	}
+}
+
 func TestBacklogBlamesOnlyACrowdThatComputes(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {

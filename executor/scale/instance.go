@@ -134,6 +134,7 @@ func (p *Pool) Observe(now time.Time, in *Instance, seen Observation) {
 	seen.Read = min(seen.Read, in.busy)
 	seen.Admitted = in.busy > 0 && p.events.events == p.instances.running
 	in.finished = 0
+	in.backlog.workers = seen.Workers
 	in.window.Observe(now, seen, p.cpu)
 	seen.Running = in.tally.Running()
 	p.work.Observe(seen)

@@ -20,6 +20,13 @@ type Reading struct {
 	gaps float64
 }
 
+// ofCalls limits waited to what the calls can have lost, if at most so many compute side by side. The kernel adds up
+// all threads, and a runtime's own, such as Go's monitor, may wait for as long as a call computes.
+func (r Reading) ofCalls(parallel int) Reading {
+	r.waited = max(min(r.waited, r.inFlight-r.ran, time.Duration(parallel)*r.busy-r.ran), 0)
+	return r
+}
+
 // Tally follows an instance's calls between two readings. The zero value has none.
 type Tally struct {
 	running     int
