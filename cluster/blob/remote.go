@@ -12,6 +12,7 @@ import (
 	"io/fs"
 	"runtime/debug"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -285,23 +286,26 @@ func (s *Store) CollectRemote(ctx context.Context, grace time.Duration) (int, er
 	if named, err = s.referenced(ctx); err != nil { // a listing can take long
 		return 0, err
 	}
-	deleted := 0
+	var deleted atomic.Int64
 	deletes, running := errgroup.WithContext(ctx)
 	deletes.SetLimit(remoteConcurrency)
 	for _, o := range due {
-		s.mu.Lock()
-		needed := named[o.digest] || s.protectedLocked(o.digest, asked) // a write may have committed since
-		s.mu.Unlock()
-		if running.Err() == nil && (o.superseded || !needed) {
-			deleted++
-			deletes.Go(func() error { return remote.Delete(running, copyName(o.digest, o.id)) })
-		}
+		deletes.Go(func() error {
+			s.mu.Lock()
+			needed := named[o.digest] || s.protectedLocked(o.digest, asked) // a write may have committed since
+			s.mu.Unlock()
+			if running.Err() != nil || needed && !o.superseded {
+				return nil
+			}
+			deleted.Add(1)
+			return remote.Delete(running, copyName(o.digest, o.id))
+		})
 	}
 	if err := deletes.Wait(); err != nil {
 		return 0, s.remoteError(ctx, err)
 	}
-	s.metrics.remoteCollected.Add(float64(deleted))
-	return deleted, nil
+	s.metrics.remoteCollected.Add(float64(deleted.Load()))
+	return int(deleted.Load()), nil
 }
 
 // referenced returns the set of digests that the cluster references.

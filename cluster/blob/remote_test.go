@@ -336,27 +336,32 @@ func TestWriteThatOutlastsItsRemoteCopyIsOrphaned(t *testing.T) {
 
 func TestSlowRemoteCollectionSparesAWriteThatCommitsMeanwhile(t *testing.T) {
 	t.Parallel()
-	testenv.FakeTime(t, func(t *testing.T) {
-		c, b := newCluster(t, "a"), newBucket()
-		s := b.use(c, "a")
-		const blobs = 3 * remoteConcurrency
-		for i := range uint64(blobs) {
-			mustPut(t, s, content(i, 9))
-		}
-		last, _, _ := parseCopy(slices.Max(slices.Collect(maps.Keys(b.objects))))
-		mustCollect(t, s, 0)
-		pass(time.Hour)
-		commit := sync.OnceFunc(func() {
-			s.ServeHas([]Digest{last})
-			c.reference(last)
+	for name, blobs := range map[string]int{"next in line": remoteConcurrency + 1, "after its lease": 3 * remoteConcurrency} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			testenv.FakeTime(t, func(t *testing.T) {
+				c, b := newCluster(t, "a"), newBucket()
+				s := b.use(c, "a")
+				for i := range uint64(blobs) {
+					mustPut(t, s, content(i, 9))
+				}
+				last, _, _ := parseCopy(slices.Max(slices.Collect(maps.Keys(b.objects))))
+				mustCollect(t, s, 0)
+				pass(time.Hour)
+				commit := sync.OnceFunc(func() {
+					s.ServeHas([]Digest{last})
+					c.reference(last)
+				})
+				b.before = func(verb string) error {
+					if verb == "delete" {
+						pass(time.Second)
+						commit()
+						pass(2 * leaseTime)
+					}
+					return nil
+				}
+				mustCollect(t, s, blobs-1)
+			})
 		})
-		b.before = func(verb string) error {
-			if verb == "delete" {
-				commit()
-				pass(2 * leaseTime)
-			}
-			return nil
-		}
-		mustCollect(t, s, blobs-1)
-	})
+	}
 }
