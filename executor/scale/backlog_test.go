@@ -127,6 +127,7 @@ func TestOnlyTheCallsOwnWaitsForACPUShortenTheirCost(t *testing.T) {
 	}{
 		"a runtime's thread waits beside the call": {calls: 1, computed: phase, waited: phase},
 		"the call waits for another program":       {calls: 1, computed: 2 * phase, waited: phase},
+		"four threads wait beside a runtime's own": {calls: 4, computed: 4 * phase, waited: 16 * phase},
 		"two workers wait for each other":          {calls: 2, workers: 2, computed: 2 * phase, waited: 2 * phase},
 	} {
 		now := time.Unix(1000, 0)

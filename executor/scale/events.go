@@ -192,7 +192,7 @@ func (p *Pool) readBacklog(now time.Time, in *Instance, r Reading, peak int64) {
 		return
 	}
 	b.unread = b.running > 0
-	p.events.policy.Add(now, r.ofCalls(max(p.limits.CPUs, b.workers)))
+	p.events.policy.Add(now, r.ofCalls(p.limits.CPUs, b.workers))
 	if b.proven == 0 || !in.shared {
 		return
 	}

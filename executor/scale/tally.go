@@ -20,10 +20,12 @@ type Reading struct {
 	gaps float64
 }
 
-// ofCalls limits waited to what the calls can have lost, if at most so many compute side by side. The kernel adds up
-// all threads, and a runtime's own, such as Go's monitor, may wait for as long as a call computes.
-func (r Reading) ofCalls(parallel int) Reading {
-	r.waited = max(min(r.waited, r.inFlight-r.ran, time.Duration(parallel)*r.busy-r.ran), 0)
+// ofCalls limits waited to what the calls can have lost. The kernel adds up all threads, and a runtime's
+// own, such as Go's monitor, may wait for as long as the calls fill the CPUs. workers is Observation.Workers.
+func (r Reading) ofCalls(cpus, workers int) Reading {
+	unused := time.Duration(max(cpus, workers))*r.busy - r.ran
+	withoutOneThread := r.waited - r.ran/time.Duration(cpus)
+	r.waited = max(min(r.waited, r.inFlight-r.ran, max(unused, withoutOneThread)), 0)
 	return r
 }
 
