@@ -15,6 +15,7 @@ import (
 	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/executor/sibling"
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -131,6 +132,9 @@ func (p *pool) markReady(in *instance) {
 		in.sharing = &sharing{idleMemory: in.process.RecentMemory(), ping: make(chan struct{}, 1)}
 	}
 	started := scale.Startup{Concurrency: min(n, cmp.Or(in.plane.MaxWorkers(), n)), Window: 1, Memory: in.spec.Memory - in.atReady.Peak}
+	if in.spec.traits().Code == runtimeinfo.Binary { // Go runs its goroutines on one thread for each CPU
+		started.Threads = p.e.cfg.CPUs
+	}
 	// On an idle node, its threads would not have waited for a CPU. Their waits overlap, so only the longest counts.
 	_, waited := in.process.Waited()
 	alone := max(time.Since(in.began)-in.fetch-waited, in.atReady.CPU/time.Duration(p.e.cfg.CPUs))

@@ -122,20 +122,20 @@ func TestOnlyTheCallsOwnWaitsForACPUShortenTheirCost(t *testing.T) {
 	t.Parallel()
 	const phase = 300 * ms
 	for name, c := range map[string]struct {
-		calls, workers   int
+		calls, threads   int
 		computed, waited time.Duration
+		unseen           time.Duration // of each call's wait for the others
 	}{
-		"a runtime's thread waits beside the call": {calls: 1, computed: phase, waited: phase},
-		"the call waits for another program":       {calls: 1, computed: 2 * phase, waited: phase},
-		"four threads wait beside a runtime's own": {calls: 4, computed: 4 * phase, waited: 16 * phase},
-		"two workers wait for each other":          {calls: 2, workers: 2, computed: 2 * phase, waited: 2 * phase},
+		"a runtime's thread waits beside the call":      {calls: 1, computed: phase, waited: phase},
+		"the call waits for another program":            {calls: 1, computed: 2 * phase, waited: phase},
+		"four threads wait for each other":              {calls: 4, computed: 4 * phase, waited: 12 * phase},
+		"only Go's monitor waits beside two goroutines": {calls: 2, threads: 1, computed: 2 * phase, waited: 2 * phase, unseen: phase},
 	} {
 		now := time.Unix(1000, 0)
 		p := NewPool(Limits{CPUs: 1, Share: 1, Concurrency: 10, Timeout: 30 * time.Second})
 		in := new(Instance)
 		p.Start(in)
-		p.Ready(now, in, Startup{Concurrency: 10, Window: 10, Memory: 1 << 30})
-		p.Observe(now, in, Observation{Workers: c.workers})
+		p.Ready(now, in, Startup{Concurrency: 10, Window: 10, Memory: 1 << 30, Threads: c.threads})
 		slots := make([]Slot, c.calls)
 		for i := range slots {
 			slots[i] = p.take(now, in, &Call{Class: Event})
@@ -148,7 +148,7 @@ func TestOnlyTheCallsOwnWaitsForACPUShortenTheirCost(t *testing.T) {
 			p.Finish(now, s, s.Handler)
 		}
 		p.Read(now, in, Usage{Ran: time.Duration(c.calls) * phase, Waited: c.waited})
-		if got := p.Estimate(); got.Call.Round(ms) != 2*phase || got.CPU.Round(ms) != phase {
+		if got := p.Estimate(); got.Call.Round(ms) != 2*phase+c.unseen || got.CPU.Round(ms) != phase {
 			t.Errorf("%s: a call takes %v, and computes for %v of that", name, got.Call, got.CPU)
 		}
 	}

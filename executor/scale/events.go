@@ -35,7 +35,7 @@ type instanceBacklog struct {
 	// proven is the first argument of company, and company its latest result or 0.
 	proven, company int
 	memory          int64 // Startup.Memory
-	workers         int   // Observation.Workers
+	threads         int   // Startup.Threads
 	// unread is set if it has run a backlog's call since its latest reading.
 	unread bool
 }
@@ -192,7 +192,7 @@ func (p *Pool) readBacklog(now time.Time, in *Instance, r Reading, peak int64) {
 		return
 	}
 	b.unread = b.running > 0
-	p.events.policy.Add(now, r.ofCalls(p.limits.CPUs, b.workers))
+	p.events.policy.Add(now, r.ofCalls(b.threads))
 	if b.proven == 0 || !in.shared {
 		return
 	}

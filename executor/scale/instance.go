@@ -67,6 +67,8 @@ type Startup struct {
 	Concurrency, Window int
 	// Memory is the bytes that its limit leaves for calls.
 	Memory int64
+	// Threads is the most threads that compute for its calls, or 0 if each call may have its own.
+	Threads int
 }
 
 // Start adds an instance that is starting. The driver may start one without being asked.
@@ -95,6 +97,7 @@ func (p *Pool) Ready(now time.Time, in *Instance, s Startup) {
 	in.shared = p.limits.Concurrency > 1
 	in.window = Window{ceiling: s.Concurrency, size: s.Window}
 	in.backlog.memory = max(s.Memory, 1)
+	in.backlog.threads = s.Threads
 	for _, other := range p.instances.all {
 		if other.state == StateReady && other.shared {
 			in.window.Follow(&other.window)
@@ -134,7 +137,6 @@ func (p *Pool) Observe(now time.Time, in *Instance, seen Observation) {
 	seen.Read = min(seen.Read, in.busy)
 	seen.Admitted = in.busy > 0 && p.events.events == p.instances.running
 	in.finished = 0
-	in.backlog.workers = seen.Workers
 	in.window.Observe(now, seen, p.cpu)
 	seen.Running = in.tally.Running()
 	p.work.Observe(seen)

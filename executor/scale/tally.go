@@ -20,12 +20,14 @@ type Reading struct {
 	gaps float64
 }
 
-// ofCalls limits waited to what the calls can have lost. The kernel adds up all threads, and a runtime's
-// own, such as Go's monitor, may wait for as long as the calls fill the CPUs. workers is Observation.Workers.
-func (r Reading) ofCalls(cpus, workers int) Reading {
-	unused := time.Duration(max(cpus, workers))*r.busy - r.ran
-	withoutOneThread := r.waited - r.ran/time.Duration(cpus)
-	r.waited = max(min(r.waited, r.inFlight-r.ran, max(unused, withoutOneThread)), 0)
+// ofCalls limits waited to what the calls can have lost, if they run on at most so many threads, or 0 for any number.
+// The kernel adds up all threads, and a runtime's own, such as Go's monitor, may wait for as long as a call computes.
+func (r Reading) ofCalls(threads int) Reading {
+	wanted := r.inFlight
+	if threads > 0 {
+		wanted = min(wanted, time.Duration(threads)*r.busy)
+	}
+	r.waited = max(min(r.waited, wanted-r.ran), 0)
 	return r
 }
 
