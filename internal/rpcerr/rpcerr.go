@@ -77,13 +77,13 @@ func (c Codec) ToStatus(err error) error {
 	return status.Error(codes.Internal, err.Error())
 }
 
-// FromStatus reverses ToStatus. It returns an unlisted error unchanged, so the caller can
-// use its status code to judge whether the call may have had an effect.
+// FromStatus reverses ToStatus. An unlisted error keeps its status, so the caller can
+// use the code to judge whether the call may have had an effect.
 func (c Codec) FromStatus(err error) error {
-	if err == nil {
-		return nil
+	s, ok := status.FromError(err)
+	if err == nil || !ok {
+		return err
 	}
-	s := status.Convert(err)
 	for _, detail := range s.Details() {
 		info, ok := detail.(*errdetails.ErrorInfo)
 		if !ok || info.GetDomain() != c.Domain {
@@ -99,5 +99,5 @@ func (c Codec) FromStatus(err error) error {
 			return errdefs.New(k.Err, s.Message())
 		}
 	}
-	return err
+	return errdefs.New(err, s.Message()) // users see this text, and "rpc error: code = …" tells them nothing
 }

@@ -27,3 +27,11 @@ func TestCodecKeepsPriorityHintAndDomain(t *testing.T) {
 		t.Errorf("another service's error became %#v", got)
 	}
 }
+
+func TestUnlistedErrorKeepsItsCodeButShowsOnlyItsMessage(t *testing.T) {
+	t.Parallel()
+	got := Codec{}.FromStatus(status.Error(codes.Unavailable, "connection reset"))
+	if got.Error() != "connection reset" || status.Code(got) != codes.Unavailable {
+		t.Errorf("got %q with the code %v", got, status.Code(got))
+	}
+}
