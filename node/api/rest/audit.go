@@ -69,7 +69,7 @@ func (c *Request) audit(rt Route, err error) {
 		if f.Status >= StatusClientGone && f.Code != wire.CodeStartFailed {
 			outcome = state.AuditFailed
 		}
-		t.Note(a, outcome, string(f.Code))
+		t.Note(a, outcome, strings.ReplaceAll(string(f.Code), "_", " "))
 	}
 }
 
