@@ -306,8 +306,11 @@ func exactly(n int, what string) cobra.PositionalArgs {
 // between requires minArgs to maxArgs arguments.
 func between(minArgs, maxArgs int, what string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
-		if len(args) < minArgs || len(args) > maxArgs {
-			return usagef("%s takes %s, got %d arguments", cmd.CommandPath(), what, len(args))
+		switch {
+		case len(args) < minArgs:
+			return usagef("missing argument; `%s` takes %s", cmd.CommandPath(), what)
+		case len(args) > maxArgs:
+			return usagef("too many arguments; `%s` takes %s", cmd.CommandPath(), what)
 		}
 		return nil
 	}
@@ -316,7 +319,7 @@ func between(minArgs, maxArgs int, what string) cobra.PositionalArgs {
 // none rejects all arguments.
 func none(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
-		return usagef("%s takes no arguments, got %q", cmd.CommandPath(), args[0])
+		return usagef("unexpected argument %q; `%s` takes none", args[0], cmd.CommandPath())
 	}
 	return nil
 }

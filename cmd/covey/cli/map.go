@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -68,12 +69,7 @@ repeats no call that has finished. Without --retry, all calls of a run get one v
   covey map transcode videos:raw/ --out-dir videos:small/
   covey map embed sentences.jsonl --batch 32 > vectors.jsonl
   covey map shop/score customers.jsonl --retry december -o json > scores.jsonl`,
-		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 0 {
-				return usagef("%s takes NAME and any PATHs, got 0 arguments", cmd.CommandPath())
-			}
-			return nil
-		},
+		Args: between(1, math.MaxInt, "NAME and any PATHs"),
 		ValidArgsFunction: func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 			if len(args) > 0 {
 				return nil, cobra.ShellCompDirectiveDefault
