@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"unicode"
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/text/cases"
@@ -61,7 +62,7 @@ func (f *mapFolder) open() (_ *mapJournal, hasResults bool, _ error) {
 	}
 	journal, err := openJournal(path, 0o666)
 	if _, err := os.Lstat(f.locate(strings.ToUpper(journalFile))); err == nil {
-		f.folds = []func(string) string{norm.NFD.String, cases.Fold().String, norm.NFD.String} // Unicode's canonical caseless match
+		f.folds = []func(string) string{visible, norm.NFD.String, cases.Fold().String, norm.NFD.String} // Unicode's canonical caseless match
 	} else if runtime.GOOS == "darwin" { // é may be one character or two
 		f.folds = []func(string) string{norm.NFD.String}
 	}
@@ -76,9 +77,19 @@ func isResultName(name string) bool {
 	below := filepath.IsLocal(name) && filepath.Clean(name) == name && name != "."
 	// Git runs the commands that a .git/config names, and some file systems ignore case.
 	unfit := slices.ContainsFunc(strings.Split(name, "/"), func(part string) bool {
-		return len(part) > maxFileName || strings.EqualFold(part, ".git")
+		return len(part) > maxFileName || strings.EqualFold(visible(part), ".git")
 	})
-	return below && !unfit && !strings.HasPrefix(strings.ToLower(name), journalFile)
+	return below && !unfit && !strings.HasPrefix(strings.ToLower(visible(name)), journalFile)
+}
+
+// visible removes Unicode's format characters, such as U+200C. HFS+ ignores some of them in names (CVE-2014-9390).
+func visible(name string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.Is(unicode.Cf, r) {
+			return -1
+		}
+		return r
+	}, name)
 }
 
 func (f *mapFolder) prepare(name string, in *client.MapInput) {

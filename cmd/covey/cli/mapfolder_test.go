@@ -60,8 +60,18 @@ func TestKeysThatDifferInCaseOrNormalizationDoNotShareAFile(t *testing.T) {
 	checkRefused(t, folder, "cafe\u0301")
 	checkRefused(t, folder, "\u03c2") // the other lower-case sigma
 	checkRefused(t, folder, "d")
+	checkRefused(t, folder, "B\u200c")
 	var below client.MapInput
 	if folder.prepare("b/c", &below); below.Err == nil {
 		t.Error("the result B may be the folder of another")
+	}
+}
+
+func TestNoSpellingOfAResultReachesGitOrTheJournal(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{".git/config", "a/.GIT/config", ".g\u200cit/config", "\ufeff.covey-map"} {
+		if isResultName(name) {
+			t.Errorf("%+q may name a result", name)
+		}
 	}
 }
