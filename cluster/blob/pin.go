@@ -114,6 +114,13 @@ func (s *Store) lease(d Digest) {
 	s.leases[d] = time.Now()
 }
 
+// inUse reports whether d is pinned or leased. A long write's pieces are not garbage, so their grace period must not run.
+func (s *Store) inUse(d Digest) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.pins[d] > 0 || time.Since(s.leases[d]) < leaseTime
+}
+
 // protectedLocked reports whether a write may have been about to reference d at a time.
 func (s *Store) protectedLocked(d Digest, at time.Time) bool {
 	return s.pins[d] > 0 || at.Sub(s.leases[d]) < leaseTime || at.Sub(s.started) < leaseTime

@@ -222,7 +222,7 @@ func (s *Store) collector() string {
 }
 
 // CollectRemote deletes the remote copies that every collection for the last grace period has
-// found unreferenced or superseded by a newer copy, and returns their number. It deletes nothing
+// found unused or superseded by a newer copy, and returns their number. It deletes nothing
 // after a failed listing, or without complete references. Run calls it on one node.
 func (s *Store) CollectRemote(ctx context.Context, grace time.Duration) (int, error) {
 	s.collecting.Lock()
@@ -263,7 +263,7 @@ func (s *Store) CollectRemote(ctx context.Context, grace time.Duration) (int, er
 		if !o.superseded {
 			newest = o
 		}
-		if since, known := s.garbage[id]; o.superseded || !named[d] {
+		if since, known := s.garbage[id]; o.superseded || !named[d] && !s.inUse(d) {
 			if !known {
 				since = time.Now()
 			} else if begun.Sub(since) >= grace {

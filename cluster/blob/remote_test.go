@@ -233,6 +233,8 @@ func TestRemoteCollectionDeletesOnlyLastingGarbage(t *testing.T) {
 		s.ServeHas([]Digest{leased})
 		mustCollect(t, s, 2) // the dead blob, and one copy of the live one
 		pass(leaseTime)
+		mustCollect(t, s, 0) // the lease has restarted its grace period
+		pass(time.Hour)
 		mustCollect(t, s, 1)
 		if len(b.objects) != 3 {
 			t.Fatal(slices.Collect(maps.Keys(b.objects)))
@@ -364,4 +366,21 @@ func TestSlowRemoteCollectionSparesAWriteThatCommitsMeanwhile(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestLongWriteKeepsItsRemoteCopyThroughALapseOfItsLease(t *testing.T) {
+	t.Parallel()
+	testenv.FakeTime(t, func(t *testing.T) {
+		c, b := newCluster(t, "a"), newBucket()
+		s := b.use(c, "a")
+		d := mustPut(t, s, content(1, 9))
+		for range 3 {
+			s.ServeHas([]Digest{d})
+			mustCollect(t, s, 0)
+			pass(time.Hour)
+		}
+		mustCollect(t, s, 0) // the writer is cut off
+		pass(time.Hour)
+		mustCollect(t, s, 1)
+	})
 }
