@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -78,4 +79,17 @@ func TestObjectsOutliveTheNodeThatTookThem(t *testing.T) {
 	}
 	c.Nodes[2].Stop()
 	testenv.Poll(t, func() error { return read(c.Nodes[0]) })
+}
+
+func TestClientListsKeysThatXMLCannotHold(t *testing.T) {
+	t.Parallel()
+	s := newTenant(t)
+	const odd = "a\x1b +%41é"
+	s.must(s.write("bucket", odd))
+	s.must(s.write("bucket", odd+"/inner"))
+	page, err := s.Objects(t.Context(), "shop", "data", "a\x1b", "", false)
+	s.must(err)
+	if len(page.Objects) != 1 || page.Objects[0].Key != odd || !slices.Equal(page.Folders, []string{odd + "/"}) {
+		t.Errorf("listed %#v", page)
+	}
 }

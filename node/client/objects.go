@@ -55,7 +55,7 @@ func objectPath(app, bucket, key string) string {
 // Objects lists a bucket's objects in key order. Unless all is set, keys with further
 // slashes are grouped into folders. next comes from the previous page.
 func (c *Client) Objects(ctx context.Context, app, bucket, prefix, next string, all bool) (*ObjectPage, error) {
-	values := url.Values{"list-type": {"2"}}
+	values := url.Values{"list-type": {"2"}, "encoding-type": {"url"}} // XML cannot hold most control characters
 	setString(values, "prefix", prefix)
 	setString(values, "continuation-token", next)
 	if !all {
@@ -64,10 +64,27 @@ func (c *Client) Objects(ctx context.Context, app, bucket, prefix, next string, 
 	var out ObjectPage
 	err := c.object(ctx, &request{method: http.MethodGet, path: objectPath(app, bucket, "") + "?" + values.Encode(), idempotent: true},
 		func(resp *http.Response) error { return xml.NewDecoder(resp.Body).Decode(&out) })
-	for i := range out.Objects {
-		out.Objects[i].ETag = strings.Trim(out.Objects[i].ETag, `"`)
+	if err != nil {
+		return &out, err
 	}
-	return &out, err
+	return &out, out.unescape()
+}
+
+// unescape removes S3's encoding from the keys, and its quotes from the ETags.
+func (p *ObjectPage) unescape() (err error) {
+	for i := range p.Objects {
+		o := &p.Objects[i]
+		o.ETag = strings.Trim(o.ETag, `"`)
+		if o.Key, err = url.QueryUnescape(o.Key); err != nil {
+			return fmt.Errorf("decode a listed key: %w", err)
+		}
+	}
+	for i := range p.Folders {
+		if p.Folders[i], err = url.QueryUnescape(p.Folders[i]); err != nil {
+			return fmt.Errorf("decode a listed folder: %w", err)
+		}
+	}
+	return nil
 }
 
 // GetObject copies an object to w. On error, w may have received part of it.
