@@ -484,7 +484,7 @@ func TestRefusalsBeforePlacement(t *testing.T) {
 	if _, err := w.invoke(&plugins.Call{Invoke: frame.Invoke{Function: "nope"}}); !errors.Is(err, plugins.ErrNotFound) {
 		t.Errorf("unknown function: %v", err)
 	}
-	if _, err := w.invoke(&plugins.Call{Qualifier: "7"}); !errors.Is(err, plugins.ErrNotFound) {
+	if _, err := w.invoke(&plugins.Call{Qualifier: "7"}); !errors.Is(err, plugins.ErrNotFound) || err.Error() != "cannot call default/f: no such version" {
 		t.Errorf("unknown version: %v", err)
 	}
 	if _, err := w.invoke(&plugins.Call{Invoke: frame.Invoke{Depth: plugins.MaxDepth + 1}}); !errors.Is(err, plugins.ErrTooDeep) {
