@@ -128,6 +128,9 @@ func (g nodeCommands) showStatus(s *wire.Status) error {
 		t.row("data", s.Data.String())
 	}
 	nodes := fmt.Sprintf("%d alive: %s", s.Alive, counted(s.Voters, "voter"))
+	if all := s.Voters + s.Standbys + s.Observers + s.Ephemeral; s.Alive < all {
+		nodes = fmt.Sprintf("%d of %d alive: %s", s.Alive, all, counted(s.Voters, "voter"))
+	}
 	if s.Standbys > 0 {
 		nodes += ", " + counted(s.Standbys, "standby")
 	}
