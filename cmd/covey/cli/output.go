@@ -11,6 +11,7 @@ import (
 	"strings"
 	"text/tabwriter"
 	"time"
+	"unicode"
 	"unicode/utf8"
 
 	"github.com/covey-dev/covey/cmd/covey/release"
@@ -103,9 +104,23 @@ func cell(value any) string {
 		if v == "" {
 			return "-"
 		}
-		return strings.NewReplacer("\n", `\n`, "\t", `\t`).Replace(v) // they would break the row
+		return escapeControls(v)
 	default:
 		return fmt.Sprint(v)
+	}
+}
+
+// escapeControls writes control characters as Go does, such as \n or \x1b. They would break a row, or reach a terminal through a pipe.
+func escapeControls(text string) string {
+	var b strings.Builder
+	for {
+		i := strings.IndexFunc(text, unicode.IsControl)
+		if i < 0 {
+			return b.String() + text
+		}
+		r, n := utf8.DecodeRuneInString(text[i:])
+		b.WriteString(text[:i] + strings.Trim(strconv.QuoteRune(r), "'"))
+		text = text[i+n:]
 	}
 }
 

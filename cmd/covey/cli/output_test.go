@@ -26,6 +26,13 @@ func TestLastColumnWrapsAtATerminalsWidth(t *testing.T) {
 	}
 }
 
+func TestCellHasNoControlCharacters(t *testing.T) {
+	t.Parallel()
+	if got, want := cell("a\x1b[2J\t'é'\r\n\u009b"), `a\x1b[2J\t'é'\r\n\u009b`; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestAuditLogFits100Columns(t *testing.T) {
 	t.Parallel()
 	records := []wire.AuditRecord{{
