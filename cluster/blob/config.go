@@ -125,7 +125,7 @@ type Config struct {
 	// memory. Default 1 MiB.
 	ChunkSize int
 
-	// ChunkTimeout limits one chunk's round trip. It must allow for slow links, but a
+	// ChunkTimeout limits one chunk's round trip, and its wait for earlier chunks. It must allow for slow links, but a
 	// hung node delays a deploy by this long. Default 20s.
 	ChunkTimeout time.Duration
 

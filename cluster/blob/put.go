@@ -200,14 +200,9 @@ func (s *Store) send(ctx context.Context, node string, d Digest, size int64) err
 // sendChunks uploads d in chunks. The receiver returns the offset it needs, so at most one
 // redundant chunk is sent.
 func (s *Store) sendChunks(ctx context.Context, node string, d Digest, size int64, read func(p []byte, offset int64) error) error {
-	buf := make([]byte, min(int64(s.cfg.ChunkSize), max(size, 1)))
 	var offset int64
 	for stuck := 0; stuck < sendAttempts; {
-		n := min(int64(len(buf)), size-offset)
-		if err := read(buf[:n], offset); err != nil {
-			return fmt.Errorf("read blob %s: %w", d, err)
-		}
-		next, err := s.putChunk(ctx, node, Chunk{Digest: d, Size: size, Offset: offset, Data: buf[:n]})
+		next, err := s.putChunk(ctx, node, Chunk{Digest: d, Size: size, Offset: offset}, read)
 		switch {
 		case err != nil:
 			return err
@@ -224,8 +219,27 @@ func (s *Store) sendChunks(ctx context.Context, node string, d Digest, size int6
 	return fmt.Errorf("send blob %s: receiver is making no progress", d)
 }
 
-// putChunk calls Transport.Put with a timeout.
-func (s *Store) putChunk(ctx context.Context, node string, c Chunk) (int64, error) {
+// putChunk waits for room in the node's send window, reads the chunk's data, and calls Transport.Put.
+// The wait has a timeout of its own, or a long queue would have each chunk cancelled just after it was sent.
+func (s *Store) putChunk(ctx context.Context, node string, c Chunk, read func(p []byte, offset int64) error) (int64, error) {
+	n := min(int64(s.cfg.ChunkSize), c.Size-c.Offset)
+	waiting, stop := context.WithTimeout(ctx, s.cfg.ChunkTimeout)
+	release, err := s.windows.acquire(waiting, node, n)
+	stop()
+	if err != nil {
+		return 0, fmt.Errorf("wait for earlier chunks: %w", err)
+	}
+	defer release()
+	if n == int64(s.cfg.ChunkSize) {
+		buf := s.buffers.Get().(*[]byte)
+		defer s.buffers.Put(buf)
+		c.Data = *buf
+	} else {
+		c.Data = make([]byte, n)
+	}
+	if err := read(c.Data, c.Offset); err != nil {
+		return 0, fmt.Errorf("read blob %s: %w", c.Digest, err)
+	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.ChunkTimeout)
 	defer cancel()
 	return s.cfg.Transport.Put(ctx, node, c)

@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/iotest"
 	"testing/synctest"
@@ -262,4 +263,43 @@ func TestCorruptReplicaIsNotCountedAfterRestart(t *testing.T) {
 	mustPut(t, c.stores["a"], data) // relies on b again
 	c.setDown(true, "a")
 	mustRead(t, c.stores["b"], d, data)
+}
+
+func TestHungNodeGetsOneWindowOfChunksAndDelaysNoWrite(t *testing.T) {
+	t.Parallel()
+	testenv.FakeTime(t, func(t *testing.T) {
+		c := newCluster(t, "a", "b", "c")
+		s := c.stores["a"]
+		var inFlight atomic.Int64
+		resume := make(chan struct{})
+		c.onPut = func(node string, chunk *Chunk) error {
+			if node == "c" {
+				inFlight.Add(int64(len(chunk.Data)))
+				<-resume
+			}
+			return nil
+		}
+		var digests []Digest
+		for seed := range uint64(3 * windowChunks) {
+			d, _, err := s.Put(t.Context(), bytes.NewReader(content(seed, 2*s.cfg.ChunkSize)))
+			if err != nil {
+				t.Fatal(err)
+			}
+			digests = append(digests, d)
+		}
+		synctest.Wait()
+		if got, want := inFlight.Load(), int64(windowChunks*s.cfg.ChunkSize); got != want {
+			t.Errorf("%d bytes are in flight, want %d", got, want)
+		}
+		close(resume)
+		synctest.Wait()
+		for _, d := range digests {
+			if got := c.holders(d); len(got) != 3 {
+				t.Errorf("only %v have %s", got, d)
+			}
+		}
+		if n := len(s.windows.byNode); n != 0 {
+			t.Errorf("%d windows are left", n)
+		}
+	})
 }

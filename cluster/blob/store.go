@@ -36,8 +36,9 @@ type Store struct {
 	epoch atomic.Uint64
 	// shards marks the directories that this process has made durable.
 	shards [shardCount]atomic.Bool
-	// buffers holds a *[]byte of Config.ChunkSize for each download.
+	// buffers holds a *[]byte of Config.ChunkSize for each download, and each whole chunk that is being sent.
 	buffers sync.Pool
+	windows sendWindows
 	// late counts the writes that have returned but are still sending a replica.
 	late atomic.Int64
 	// counting has capacity 1 and serializes censuses. census is the last one.
@@ -132,6 +133,7 @@ func Open(cfg Config) (*Store, error) {
 	s.muchGarbage = muchGarbage
 	s.flights.init()
 	s.buffers.New = func() any { return new(make([]byte, cfg.ChunkSize)) }
+	s.windows = sendWindows{size: windowChunks * int64(cfg.ChunkSize), byNode: map[string]*sendWindow{}}
 	s.epoch.Store(rand.Uint64())
 	if err := s.makeDirs(); err != nil {
 		return nil, fmt.Errorf("open blob store: %w", err)
