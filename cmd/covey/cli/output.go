@@ -77,7 +77,13 @@ type table struct {
 	rows [][]string
 }
 
-func newTable(columns ...string) *table { return &table{rows: [][]string{columns}} }
+func newTable(columns ...string) *table {
+	header := make([]string, len(columns))
+	for i, name := range columns {
+		header[i] = escapeControls(name) // a database names its own columns
+	}
+	return &table{rows: [][]string{header}}
+}
 
 func (t *table) row(cells ...any) {
 	row := make([]string, len(cells))
@@ -106,7 +112,7 @@ func cell(value any) string {
 		}
 		return escapeControls(v)
 	default:
-		return fmt.Sprint(v)
+		return escapeControls(fmt.Sprint(v))
 	}
 }
 

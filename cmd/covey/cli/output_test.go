@@ -31,6 +31,11 @@ func TestCellHasNoControlCharacters(t *testing.T) {
 	if got, want := cell("a\x1b[2J\t'é'\r\n\u009b"), `a\x1b[2J\t'é'\r\n\u009b`; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
+	tab := newTable("a\x1b")
+	tab.row([]string{"b\x1b"})
+	if got, want := tab.rows[0][0]+tab.rows[1][0], `a\x1b[b\x1b]`; got != want {
+		t.Errorf("a header and a list are %q, want %q", got, want)
+	}
 }
 
 func TestAuditLogFits100Columns(t *testing.T) {
