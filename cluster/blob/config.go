@@ -125,8 +125,8 @@ type Config struct {
 	// memory. Default 1 MiB.
 	ChunkSize int
 
-	// ChunkTimeout limits one chunk's round trip and, separately, its wait for earlier chunks.
-	// It must allow for slow links, but a hung node delays a deploy by this long. Default 20s.
+	// ChunkTimeout limits one chunk's round trip. It must allow for slow links, but a
+	// hung node delays a deploy by this long. Default 20s.
 	ChunkTimeout time.Duration
 
 	// SizeMax is the maximum blob size. Default 4 GiB.

@@ -220,16 +220,13 @@ func (s *Store) sendChunks(ctx context.Context, node string, d Digest, size int6
 }
 
 // putChunk waits for room in the node's send window, reads the chunk's data, and calls Transport.Put.
-// The wait has a timeout of its own, or a long queue would have each chunk cancelled just after it was sent.
 func (s *Store) putChunk(ctx context.Context, node string, c Chunk, read func(p []byte, offset int64) error) (int64, error) {
 	n := min(int64(s.cfg.ChunkSize), c.Size-c.Offset)
-	waiting, stop := context.WithTimeout(ctx, s.cfg.ChunkTimeout)
-	release, err := s.windows.acquire(waiting, node, n)
-	stop()
-	if err != nil {
-		return 0, fmt.Errorf("wait for earlier chunks: %w", err)
-	}
+	release := s.windows.acquire(ctx, node, n)
 	defer release()
+	if err := ctx.Err(); err != nil {
+		return 0, err
+	}
 	if n == int64(s.cfg.ChunkSize) {
 		buf := s.buffers.Get().(*[]byte)
 		defer s.buffers.Put(buf)

@@ -303,3 +303,23 @@ func TestHungNodeGetsOneWindowOfChunksAndDelaysNoWrite(t *testing.T) {
 		}
 	})
 }
+
+func TestFullWindowDelaysNoSmallWriteAndFailsNoLargeOne(t *testing.T) {
+	t.Parallel()
+	testenv.FakeTime(t, func(t *testing.T) {
+		c := newCluster(t, "a", "b")
+		s := c.stores["a"]
+		release := s.windows.acquire(t.Context(), "b", s.windows.size)
+		defer release()
+		for _, tt := range []struct {
+			size int
+			wait time.Duration
+		}{{10, 0}, {s.cfg.ChunkSize, windowWait}} {
+			start := time.Now()
+			d, _, err := s.Put(t.Context(), bytes.NewReader(content(1, tt.size)))
+			if took := time.Since(start); err != nil || took != tt.wait || len(c.holders(d)) != 2 {
+				t.Errorf("%d bytes reached %v after %v (%v), want both nodes after %v", tt.size, c.holders(d), took, err, tt.wait)
+			}
+		}
+	})
+}
