@@ -265,7 +265,7 @@ func TestCorruptReplicaIsNotCountedAfterRestart(t *testing.T) {
 	mustRead(t, c.stores["b"], d, data)
 }
 
-func TestHungNodeGetsOneWindowOfChunksAndDelaysNoWrite(t *testing.T) {
+func TestBurstSendsOneWindowToASlowNodeAndDelaysNoWrite(t *testing.T) {
 	t.Parallel()
 	testenv.FakeTime(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
