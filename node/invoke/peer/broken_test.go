@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
@@ -151,6 +152,29 @@ func TestPeerThatVanishedBreaksTheLink(t *testing.T) {
 			return err
 		})
 		st.wait(t, "b:true")
+	})
+}
+
+// Otherwise each retry after an outage of many nodes finds another dead link, and uses up an attempt.
+func TestIdleLinkBreaksAsSoonAsABusyOne(t *testing.T) {
+	t.Parallel()
+	testenv.FakeTime(t, func(t *testing.T) {
+		n := newNetwork()
+		n.pipes = true
+		var frozen atomic.Bool
+		n.wrap = func(c net.Conn) net.Conn {
+			return &frozenConn{Conn: c, frozen: &frozen, closed: make(chan struct{})}
+		}
+		n.start(t, "b", echo)
+		a := n.start(t, "a", echo)
+		mustCall(t, a, "b")
+		synctest.Wait()
+		frozen.Store(true)
+		time.Sleep(a.cfg.PingEvery + a.cfg.PingTimeout)
+		synctest.Wait()
+		if _, err := a.Call(t.Context(), "b", newCall("x")); !errors.Is(err, ErrNotStarted) {
+			t.Errorf("got %v, want a call that did not start", err)
+		}
 	})
 }
 

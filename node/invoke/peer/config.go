@@ -80,8 +80,7 @@ type Config struct {
 	// ConnectTimeout bounds the dial and the handshake. Default 5 s.
 	ConnectTimeout time.Duration
 
-	// PingEvery is the ping interval of a busy connection. Idle ones use 15 times that.
-	// Default 1 s.
+	// PingEvery is the ping interval of each connection. Default 1 s.
 	PingEvery time.Duration
 
 	// PingTimeout is how long a ping may take before the link and its calls fail.

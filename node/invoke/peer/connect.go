@@ -151,15 +151,13 @@ func (p *peer) control(c *conn, h frame.Header, payload []byte) error {
 // noteChange asks a slot's goroutine to report the link's state.
 func (p *peer) noteChange() { wake.Up(p.changed) }
 
-// quietTicks is the number of pings that an idle connection skips.
-const quietTicks = 15
-
 // watch blocks until the connection closes and returns the cause. It pings meanwhile,
-// because a peer that loses power never closes its end.
+// because a peer that loses power never closes its end. It does so also without calls:
+// the retries after an outage must not go to other nodes that vanished with it.
 func (p *peer) watch(c *conn) error {
 	tick := time.NewTicker(p.link.cfg.PingEvery)
 	defer tick.Stop()
-	for ticks := 1; ; ticks++ {
+	for {
 		select {
 		case err := <-c.ended:
 			return err
@@ -178,9 +176,6 @@ func (p *peer) watch(c *conn) error {
 			_ = c.Close()
 			<-c.ended
 			return errIdle
-		}
-		if p.inFlight.Load() == 0 && ticks%quietTicks != 0 {
-			continue
 		}
 		if err := p.ping(c); err != nil {
 			_ = c.Close()
