@@ -83,6 +83,7 @@ func (c *Submission) Message(now time.Time) *eventspb.Message {
 const onceMaxAge = time.Minute
 
 // watchedBackoff replaces the default minimum backoff of a watched call. Three attempts then take seconds instead of a minute.
+// Two of them must last as long as a link's ping interval, or one outage of many nodes could use up all three.
 const watchedBackoff = 500 * time.Millisecond
 
 // runsOnce reports whether m is a call with [Submission.Once].
