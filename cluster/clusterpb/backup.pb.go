@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: cluster/clusterpb/backup.proto
 
-// The backup schedule and its results; see node/backup.
+// The backup schedule and its results; see node/ops/backup.
 
 package clusterpb
 

@@ -29,8 +29,8 @@ import (
 	"github.com/covey-dev/covey/internal/sender"
 	"github.com/covey-dev/covey/node/api/aws"
 	"github.com/covey-dev/covey/node/api/rest"
-	"github.com/covey-dev/covey/node/audit"
 	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/ops/audit"
 )
 
 // maxQueues limits a page of ListQueues.
