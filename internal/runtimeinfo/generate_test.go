@@ -3,6 +3,7 @@ package runtimeinfo
 import (
 	"fmt"
 	"go/format"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -13,7 +14,7 @@ import (
 // The table names its hosts as text, because the state machine imports it and must not import them.
 // These tests generate the code that refers to them.
 
-const hostsPath = "github.com/covey-dev/covey/plugins/runtime/"
+const module = "github.com/covey-dev/covey/"
 
 func TestGeneratedBuiltInHosts(t *testing.T) {
 	t.Parallel()
@@ -21,7 +22,7 @@ func TestGeneratedBuiltInHosts(t *testing.T) {
 	for _, r := range All() {
 		if r.BuiltIn() {
 			imports = append(imports, importOf(t, r))
-			cases = append(cases, fmt.Sprintf("case %q:\nreturn %s", r.Name, r.Host))
+			cases = append(cases, fmt.Sprintf("case %q:\nreturn %s", r.Name, path.Base(r.Host)))
 		}
 	}
 	generate(t, "../../cmd/covey/hosted/hosts_gen.go", "hosted", imports, `
@@ -40,7 +41,7 @@ func TestGeneratedInterpreterHosts(t *testing.T) {
 	for _, r := range All() {
 		if r.Interpreted() {
 			imports = append(imports, importOf(t, r))
-			rows = append(rows, fmt.Sprintf("{Name: %q, Host: %s()},", r.Name, r.Host))
+			rows = append(rows, fmt.Sprintf("{Name: %q, Host: %s()},", r.Name, path.Base(r.Host)))
 		}
 	}
 	generate(t, "../../executor/runtimes/interpreters_gen.go", "runtimes", imports, `
@@ -57,12 +58,12 @@ func importOf(t *testing.T, r Traits) string {
 	t.Helper()
 	folder, _, ok := strings.Cut(r.Host, ".")
 	if !ok {
-		t.Fatalf("the Host of %s is %q; write it as PACKAGE.FUNCTION", r.Name, r.Host)
+		t.Fatalf("the Host of %s is %q; write it as FOLDER.FUNCTION", r.Name, r.Host)
 	}
-	return fmt.Sprintf("%q", hostsPath+folder)
+	return fmt.Sprintf("%q", module+folder)
 }
 
-func generate(t *testing.T, path, pkg string, imports []string, body string) {
+func generate(t *testing.T, file, pkg string, imports []string, body string) {
 	t.Helper()
 	slices.Sort(imports)
 	source, err := format.Source(fmt.Appendf(nil, `// Code generated from the table in internal/runtimeinfo by make generate. DO NOT EDIT.
@@ -77,5 +78,5 @@ import (
 	if err != nil {
 		t.Fatal(err)
 	}
-	testenv.Generated(t, path, string(source))
+	testenv.Generated(t, file, string(source))
 }

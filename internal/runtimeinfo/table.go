@@ -25,22 +25,22 @@ const (
 // table is in display order, and never changes. It is not built by a function, because calls consult it.
 var table = []Traits{
 	{Name: Go, Code: Binary, Sharing: Shared, LargePayloads: true},
-	{Name: Python, Host: "python.Host", Language: language.Python, Needs: "python3 (3.9 or newer)", Prepares: true, Preloads: true, LargePayloads: true},
-	{Name: NodeJS, Host: "nodejs.Host", Language: language.NodeJS, Needs: "nodejs (18 or newer)", Prepares: true, Sharing: SharedByWorkers, LargePayloads: true},
-	{Name: Lambda, Host: "lambda.Main", Native: true, Images: true, Prepares: true, LambdaAPI: true, Preloads: true, SlowStart: true},
-	{Name: Exec, Host: "command.Main", Native: true, Command: true, Images: true, Stdio: true, LargePayloads: true},
+	{Name: Python, Host: "plugins/runtime/python.Host", Language: language.Python, Needs: "python3 (3.9 or newer)", Prepares: true, Preloads: true, LargePayloads: true},
+	{Name: NodeJS, Host: "plugins/runtime/nodejs.Host", Language: language.NodeJS, Needs: "nodejs (18 or newer)", Prepares: true, Sharing: SharedByWorkers, LargePayloads: true},
+	{Name: Lambda, Host: "plugins/runtime/lambda.Main", Native: true, Images: true, Prepares: true, LambdaAPI: true, Preloads: true, SlowStart: true},
+	{Name: Exec, Host: "plugins/runtime/command.Main", Native: true, Command: true, Images: true, Stdio: true, LargePayloads: true},
 	{
-		Name: HTTP, Host: "command.ServerMain", Native: true, Command: true, Images: true, Prepares: true, WebServer: true, Sharing: Shared, SlowStart: true,
+		Name: HTTP, Host: "plugins/runtime/command.ServerMain", Native: true, Command: true, Images: true, Prepares: true, WebServer: true, Sharing: Shared, SlowStart: true,
 		BuildScript: true,
 	},
-	{Name: Wasm, Host: "wasm.Main", Code: Module, Command: true, Prepares: true, Stdio: true},
-	{Name: Plugin, Host: "command.PluginMain", Native: true, Command: true, Sharing: Shared},
+	{Name: Wasm, Host: "plugins/runtime/wasm.Main", Code: Module, Command: true, Prepares: true, Stdio: true},
+	{Name: Plugin, Host: "plugins/runtime/command.PluginMain", Native: true, Command: true, Sharing: Shared},
 	{
-		Name: Workerd, Host: "workerd.Main", Native: true, WebServer: true, HostsEvents: true, Sharing: Shared, SlowStart: true,
+		Name: Workerd, Host: "clouds/cloudflare/workerd.Main", Native: true, WebServer: true, HostsEvents: true, Sharing: Shared, SlowStart: true,
 		ClientHeader: "Cf-Connecting-Ip", Wrangler: true, CachesDatabases: true,
 	},
 	{
-		Name: Azure, Host: "azure.Main", Native: true, Prepares: true, WebServer: true, HostsEvents: true, Sharing: Shared, SlowStart: true,
+		Name: Azure, Host: "clouds/azure/host.Main", Native: true, Prepares: true, WebServer: true, HostsEvents: true, Sharing: Shared, SlowStart: true,
 		FunctionApp: true, BuildScript: true, Inspected: true, EventRecords: true,
 	},
 	{Name: Static, Code: Site},

@@ -11,8 +11,8 @@ type Traits struct {
 	Name string
 	// Code is the form in which functions are deployed.
 	Code Code
-	// Host names the function in plugins/runtime through which a node starts instances, as
-	// PACKAGE.FUNCTION; `make generate` links it into the binary. With a Language, the function
+	// Host names the function through which a node starts instances, as
+	// FOLDER.FUNCTION; `make generate` links it into the binary. With a Language, the function
 	// returns an interpreter.Host. Otherwise it takes no arguments, serves the instance and ends
 	// the process. Host is empty if Code is Binary or Site.
 	Host string
