@@ -6,17 +6,17 @@
 package aws
 
 import (
+	"github.com/covey-dev/covey/clouds/aws/apigateway"
+	"github.com/covey-dev/covey/clouds/aws/dynamodb"
+	"github.com/covey-dev/covey/clouds/aws/eventbridge"
+	"github.com/covey-dev/covey/clouds/aws/kinesis"
+	"github.com/covey-dev/covey/clouds/aws/secretsmanager"
+	"github.com/covey-dev/covey/clouds/aws/sns"
+	"github.com/covey-dev/covey/clouds/aws/sqs"
+	"github.com/covey-dev/covey/clouds/aws/ssm"
+	"github.com/covey-dev/covey/clouds/aws/sts"
 	"github.com/covey-dev/covey/node"
 	"github.com/covey-dev/covey/node/api/aws"
-	"github.com/covey-dev/covey/node/api/aws/apigateway"
-	"github.com/covey-dev/covey/node/api/aws/dynamodb"
-	"github.com/covey-dev/covey/node/api/aws/eventbridge"
-	"github.com/covey-dev/covey/node/api/aws/kinesis"
-	"github.com/covey-dev/covey/node/api/aws/secretsmanager"
-	"github.com/covey-dev/covey/node/api/aws/sns"
-	"github.com/covey-dev/covey/node/api/aws/sqs"
-	"github.com/covey-dev/covey/node/api/aws/ssm"
-	"github.com/covey-dev/covey/node/api/aws/sts"
 )
 
 // Configure makes a node serve the APIs.

@@ -277,7 +277,7 @@ func (w *writer) checkOperations() {
 	// A generated table follows its service's name. S3's has the method in its keys.
 	entry := regexp.MustCompile(`Name: "(\w+)", Target:|"(\w+)": +aws\.Bind|"(?:PUT|POST) [^"]+": +\{"(\w+)"`)
 	service, harmless := "", regexp.MustCompile(`^(Get|List|Describe|Delete|$)`)
-	for _, m := range entry.FindAllStringSubmatch(product.source("node/api/aws"), -1) {
+	for _, m := range entry.FindAllStringSubmatch(product.source("clouds/aws", "node/api/aws"), -1) {
 		if service = cmp.Or(m[1], service); !harmless.MatchString(m[2]) {
 			found = append(found, service+" "+m[2])
 		} else if !harmless.MatchString(m[3]) {

@@ -25,7 +25,7 @@ func awsOperations(t *testing.T) map[string][]string {
 		"lambda":                  {"Invoke", "InvokeWithResponseStream", "GetAccountSettings"},
 		"apigatewaymanagementapi": {"PostToConnection", "GetConnection", "DeleteConnection"},
 	}
-	files, _ := filepath.Glob("../../node/api/aws/*/api_gen.go")
+	files, _ := filepath.Glob("../../clouds/aws/*/api_gen.go")
 	for _, file := range append(files, "../../node/api/aws/s3/operation.go") {
 		service := strings.Replace(filepath.Base(filepath.Dir(file)), "eventbridge", "events", 1)
 		for _, m := range regexp.MustCompile(`"(\w+)"(: +aws\.Bind|, auth\.)`).FindAllSubmatch(mustRead(t, file), -1) {

@@ -6,9 +6,9 @@
 // extract the models again:
 //
 //	pip install --target /tmp/models botocore
-//	go run ./node/api/aws/gen -botocore /tmp/models/botocore
+//	go run ./clouds/aws/gen -botocore /tmp/models/botocore
 //
-// Then implement the new methods. A new service also needs a line in node/services.go.
+// Then implement the new methods. A new service also needs a line in clouds/aws/aws.go.
 package main
 
 import (
@@ -82,7 +82,7 @@ func main() {
 	botocore := flag.String("botocore", "", "directory of the botocore package to extract the models from")
 	flag.Parse()
 	for _, s := range services {
-		dir := filepath.Join("node", "api", "aws", s.pkg)
+		dir := filepath.Join("clouds", "aws", s.pkg)
 		var err error
 		if *botocore != "" {
 			err = extract(filepath.Join(*botocore, "data", s.model, "service-2.json.gz"), dir, strings.Fields(s.operations))
