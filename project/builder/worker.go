@@ -42,17 +42,6 @@ const (
 // for any other source, and if the folder's name must do.
 func (s *Source) WorkerName() string { return s.workerNameIn(s.workerEnv()) }
 
-// TopLevelName returns the function that the top level of Wrangler's file would be, and the environment that has
-// given this function another name. Both are empty unless the function is named after an environment.
-func (s *Source) TopLevelName() (name, env string) {
-	folder, _, _ := strings.Cut(filepath.Base(realPath(s.Dir)), ".")
-	name = cmp.Or(s.workerNameIn(""), folder)
-	if s.Manifest.Name != s.WorkerName() || s.Manifest.Name == name {
-		return "", ""
-	}
-	return name, s.workerEnv()
-}
-
 func (s *Source) workerNameIn(env string) string {
 	if s.Path != s.Dir || s.Path == "" {
 		return ""

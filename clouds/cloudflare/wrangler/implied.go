@@ -30,12 +30,6 @@ func Abandoned(before, after map[string]string) []string {
 	return slices.DeleteFunc(Data(before), func(name string) bool { return slices.Contains(Data(after), name) })
 }
 
-// IsCronOf reports whether a trigger was translated from a cron of the Worker with that name.
-func IsCronOf(worker string, trigger wire.Trigger) bool {
-	t := translator{Input: Input{Function: trigger.Function}}
-	return trigger.Name == t.cronName(worker, gjson.Get(trigger.Input, "cron").Str)
-}
-
 // begin sets what every Worker implies. The times are Cloudflare's for a cron or queue handler and for waitUntil. The engine
 // needs up to 20 seconds to take over from a dead instance, and more than 256 MiB under heavy garbage.
 func (t *translator) begin() {
