@@ -16,6 +16,9 @@ import (
 
 	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/internal/language"
+	"github.com/covey-dev/covey/project"
+	"github.com/covey-dev/covey/project/npm"
+	"github.com/covey-dev/covey/project/tool"
 )
 
 // awsModules lists the modules of AWS's SDK for JavaScript v3 that functions commonly use.
@@ -50,29 +53,29 @@ func AWSSDK(ctx context.Context, opts SDKOptions) (string, error) {
 			modules[spec] = "latest"
 		}
 	}
-	npm, _ := json.Marshal(map[string]any{"dependencies": modules}) // it holds only strings
+	listed, _ := json.Marshal(map[string]any{"dependencies": modules}) // it holds only strings
 	p := opts.targets("")[0]
 	pip := pythonSDKs(p.Versions[language.Python], opts.Pip)
-	inputs := fmt.Sprint("aws-sdk", time.Now().Format("2006-01"), p.Versions, opts.Languages, pip, string(npm))
+	inputs := fmt.Sprint("aws-sdk", time.Now().Format("2006-01"), p.Versions, opts.Languages, pip, string(listed))
 	dir, err := cached([]string{inputs}, func(out string) error {
 		defer filetree.Remove(out) // only the zip is needed
 		err := os.MkdirAll(filepath.Join(out, "nodejs"), 0o755)
 		if slices.Contains(opts.Languages, language.Python) && err == nil {
-			sayf(opts.Output, "installing boto3")
-			project := &pythonProject{dir: ".", requirements: pip}
-			err = project.install(ctx, p, filepath.Join(out, "python"), opts.Output)
+			project.Sayf(opts.Output, "installing boto3")
+			python := &pythonProject{dir: ".", requirements: pip}
+			_, err = python.Install(ctx, p, filepath.Join(out, "python"), opts.Output)
 		}
 		if slices.Contains(opts.Languages, language.NodeJS) && err == nil {
-			sayf(opts.Output, "installing AWS's SDKs for JavaScript, v2 and v3")
+			project.Sayf(opts.Output, "installing AWS's SDKs for JavaScript, v2 and v3")
 			dir := filepath.Join(out, "nodejs")
-			if err = os.WriteFile(filepath.Join(dir, "package.json"), npm, 0o600); err == nil {
-				_, err = (&nodeProject{dir: dir, root: dir, tool: "npm"}).installHere(ctx, p, false, opts.Output)
+			if err = os.WriteFile(filepath.Join(dir, "package.json"), listed, 0o600); err == nil {
+				err = npm.InstallListed(ctx, dir, p, opts.Output)
 			}
 		}
 		for _, jar := range []string{"runtime-interface-client:2.6.0", "core:1.2.3", "serialization:1.1.5"} {
 			if slices.Contains(opts.Languages, Java) && err == nil {
-				sayf(opts.Output, "installing aws-lambda-java-%s", jar)
-				err = runTool(ctx, out, opts.Output, "mvn", "-q", "-B", "dependency:copy",
+				project.Sayf(opts.Output, "installing aws-lambda-java-%s", jar)
+				err = tool.Run(ctx, out, opts.Output, "mvn", "-q", "-B", "dependency:copy",
 					"-Dartifact=com.amazonaws:aws-lambda-java-"+jar, "-DoutputDirectory="+filepath.Join(out, "java/lib"))
 			}
 		}
@@ -103,7 +106,7 @@ func SDKPackages(file string) (packages []string, err error) {
 	err = t.openZip(file)
 	defer t.close()
 	if err != nil {
-		return nil, &InputError{err}
+		return nil, &project.InputError{Err: err}
 	}
 	for _, f := range t.files.(*zip.Reader).File {
 		dir := path.Dir(f.Name)
@@ -123,13 +126,13 @@ func SDKPackages(file string) (packages []string, err error) {
 				err = json.Unmarshal(text, &module)
 			}
 			if err != nil {
-				return nil, inputf("read %s in %s: %w", f.Name, file, err)
+				return nil, project.Inputf("read %s in %s: %w", f.Name, file, err)
 			}
 			packages = append(packages, name+" "+module.Version)
 		}
 	}
 	if len(packages) == 0 {
-		return nil, &InputError{errors.New(file + " has no SDK in python or nodejs/node_modules; make one with --save")}
+		return nil, &project.InputError{Err: errors.New(file + " has no SDK in python or nodejs/node_modules; make one with --save")}
 	}
 	return packages, nil
 }

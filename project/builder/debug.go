@@ -20,10 +20,10 @@ var startDebugpy []byte
 // withDebugpy adds the debugger to a Python function's dependencies. It writes to scratch.
 func (t *target) withDebugpy(deps []dependencies, scratch string) ([]dependencies, error) {
 	t.generated[debugpyFolder+"covey_debug.py"] = startDebugpy
-	project := filepath.Join(scratch, "debugpy")
-	if err := os.Mkdir(project, 0o700); err != nil {
+	dir := filepath.Join(scratch, "debugpy")
+	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, err
 	}
-	err := os.WriteFile(filepath.Join(project, "requirements.txt"), []byte("debugpy>=1.8,<2\n"), 0o600)
-	return append(deps, dependencies{language.Python, project, debugpyFolder}), err
+	err := os.WriteFile(filepath.Join(dir, "requirements.txt"), []byte("debugpy>=1.8,<2\n"), 0o600)
+	return append(deps, dependencies{language.Python, dir, debugpyFolder}), err
 }

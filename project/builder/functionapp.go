@@ -20,7 +20,9 @@ import (
 	"github.com/covey-dev/covey/internal/language"
 	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/project"
 	"github.com/covey-dev/covey/project/manifest"
+	"github.com/covey-dev/covey/project/npm"
 )
 
 // This file packages an Azure function app. It never loads the app's code.
@@ -45,13 +47,13 @@ type Inspection struct {
 }
 
 // useFunctionApp chooses the host for Azure's functions, and refuses the languages that it has no worker for.
-func (p *project) useFunctionApp(file string) error {
-	text, err := readText(p.dir, file)
+func (p *folder) useFunctionApp(file string) error {
+	text, err := project.ReadText(p.dir, file)
 	if err != nil {
 		return err
 	}
 	refuse := func(what, advice string) error {
-		return inputf("%s has %s, so it is an Azure Functions project, %s; %s", p.dir, file, what, advice)
+		return project.Inputf("%s has %s, so it is an Azure Functions project, %s; %s", p.dir, file, what, advice)
 	}
 	if gjson.Get(text, "customHandler").Exists() {
 		return refuse("with a custom handler", "that runs as a web app without its keys and bindings, if you set runtime: http and its command")
@@ -67,7 +69,7 @@ func (p *project) useFunctionApp(file string) error {
 			return refuse("in "+other[0], "Covey runs only those in Node.js and Python")
 		}
 	}
-	ignored, err := readText(p.dir, ".funcignore")
+	ignored, err := project.ReadText(p.dir, ".funcignore")
 	if err != nil {
 		return err
 	}
@@ -81,13 +83,13 @@ func (p *project) useFunctionApp(file string) error {
 
 // hasScriptFunctions reports whether a function app has functions in Node.js or Python. A package.json does not
 // show that, because projects in any language get their tools from npm.
-func (p *project) hasScriptFunctions() bool {
+func (p *folder) hasScriptFunctions() bool {
 	if p.find("function_app.py") != "" || p.dependsOn("@azure/functions") || p.dependsOn("azure-functions") {
 		return true
 	}
 	declarations, _ := fs.Glob(os.DirFS(p.dir), "*/function.json") // the pattern is valid
 	return slices.ContainsFunc(declarations, func(file string) bool {
-		text, _ := readText(p.dir, file) // packaging reports the error
+		text, _ := project.ReadText(p.dir, file) // packaging reports the error
 		scripts, _ := fs.Glob(os.DirFS(p.dir), path.Dir(file)+"/*")
 		return slices.ContainsFunc(append(scripts, gjson.Get(text, "scriptFile").Str), func(name string) bool {
 			return slices.Contains([]string{".js", ".cjs", ".mjs", ".py"}, path.Ext(name))
@@ -99,11 +101,11 @@ func (p *project) hasScriptFunctions() bool {
 func (t *target) openFunctionApp(m *manifest.Manifest) (string, error) {
 	isLocal := func(f archive.File) bool { return localFile.MatchString(f.Name) }
 	if t.kind == zipped && slices.ContainsFunc(t.names, isLocal) {
-		return "", inputf("%s contains %s, which holds secrets and is never uploaded; remove it from the zip", t.path, localSettings)
+		return "", project.Inputf("%s contains %s, which holds secrets and is never uploaded; remove it from the zip", t.path, localSettings)
 	}
 	t.names = slices.DeleteFunc(t.names, isLocal) // even if a pattern includes it
 	if t.packErr == nil && !t.has("host.json") {
-		return "", inputf("%s has no host.json, so it is no Azure function app; deploy the folder that has one", t.path)
+		return "", project.Inputf("%s has no host.json, so it is no Azure function app; deploy the folder that has one", t.path)
 	}
 	pythonFolders := t.matching(func(f archive.File) bool {
 		return path.Ext(f.Name) == ".py" && t.has(path.Dir(f.Name)+"/function.json")
@@ -113,7 +115,7 @@ func (t *target) openFunctionApp(m *manifest.Manifest) (string, error) {
 	case m.Handler == language.Python, m.Handler == language.NodeJS:
 		return m.Handler, nil
 	case m.Handler != "":
-		return "", inputf("the handler of a function app is its language, nodejs or python, and not %q; remove the setting", m.Handler)
+		return "", project.Inputf("the handler of a function app is its language, nodejs or python, and not %q; remove the setting", m.Handler)
 	case isPython, t.has("requirements.txt") && !t.has("package.json"):
 		return language.Python, nil
 	}
@@ -142,9 +144,9 @@ func (s *Source) functionAppDependencies(t *target, lang string, all []dependenc
 }
 
 // asProject lets the rules' questions be asked of the target's folder.
-func (t *target) asProject() *project {
-	npm, _ := readPackageJSON(t.dir) // the installation reports a broken one
-	return &project{dir: t.dir, npm: npm}
+func (t *target) asProject() *folder {
+	pkg, _ := npm.ReadPackage(t.dir) // the installation reports a broken one
+	return &folder{dir: t.dir, npm: pkg}
 }
 
 // inspectFunctionApp returns how to derive the app's triggers, sources and permissions.
@@ -159,11 +161,11 @@ func (s *Source) inspectFunctionApp(t *target, opts Options) *Inspection {
 		}
 		out, err := functionapp.Translate(in)
 		if err != nil {
-			return nil, &InputError{err}
+			return nil, &project.InputError{Err: err}
 		}
-		sayf(opts.Output, "functions:\n  %s", strings.Join(out.Bindings, "\n  "))
+		project.Sayf(opts.Output, "functions:\n  %s", strings.Join(out.Bindings, "\n  "))
 		for _, warning := range out.Warnings {
-			sayf(opts.Output, "warning: %s", warning)
+			project.Sayf(opts.Output, "warning: %s", warning)
 		}
 		return out.Implied, nil
 	}}
@@ -171,7 +173,7 @@ func (s *Source) inspectFunctionApp(t *target, opts Options) *Inspection {
 
 // mentionLocalSettings names the settings that the app has in development, and would lack.
 func (s *Source) mentionLocalSettings(dir string, opts Options) {
-	text, _ := readText(dir, localSettings) // it only gives a hint
+	text, _ := project.ReadText(dir, localSettings) // it only gives a hint
 	var names []string
 	for _, key := range gjson.Get(text, "Values.@keys").Array() {
 		forAzure := strings.HasPrefix(key.Str, "FUNCTIONS_") || strings.HasPrefix(key.Str, "AzureWebJobs")
@@ -180,6 +182,6 @@ func (s *Source) mentionLocalSettings(dir string, opts Options) {
 		}
 	}
 	if names != nil {
-		sayf(opts.Output, "note: %s is not deployed; if the code needs %s, list them under env or secrets in %s", localSettings, strings.Join(names, ", "), manifest.FileName)
+		project.Sayf(opts.Output, "note: %s is not deployed; if the code needs %s, list them under env or secrets in %s", localSettings, strings.Join(names, ", "), manifest.FileName)
 	}
 }

@@ -10,7 +10,9 @@ import (
 
 	"github.com/covey-dev/covey/clouds/cloudflare/wrangler"
 	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/project"
 	"github.com/covey-dev/covey/project/manifest"
+	"github.com/covey-dev/covey/project/npm"
 )
 
 // This file finds the output that an earlier build has left in a Worker's folder.
@@ -37,7 +39,7 @@ func generatedOf(dir string, c *wrangler.Config, imports []string) (all []genera
 		}
 	}
 	for i, path := range slices.Concat(paths, imports) {
-		if !exists(path) || slices.ContainsFunc(all, func(g generated) bool { return isWithin(g.path, path) }) {
+		if !project.Exists(path) || slices.ContainsFunc(all, func(g generated) bool { return project.IsWithin(g.path, path) }) {
 			continue
 		}
 		g, found := findGenerated(dir, path, c.Source != nil && path == c.File)
@@ -57,11 +59,11 @@ func generatedOf(dir string, c *wrangler.Config, imports []string) (all []genera
 // inOwnPackage limits the sources of a workspace's library to its own folder. Otherwise each edit of the
 // Worker in dir would outdate a library that its build rightly skips.
 func (g generated) inOwnPackage(dir string) generated {
-	for folder := range ancestors(filepath.Dir(g.path)) {
-		if folder == g.root || isWithin(folder, dir) {
+	for folder := range project.Ancestors(filepath.Dir(g.path)) {
+		if folder == g.root || project.IsWithin(folder, dir) {
 			break
 		}
-		if exists(filepath.Join(folder, "package.json")) {
+		if project.Exists(filepath.Join(folder, "package.json")) {
 			prefix, _ := filepath.Rel(g.root, folder) // both are absolute
 			ignored := g.ignored
 			g.root = folder
@@ -80,14 +82,14 @@ func (s *Source) checkGenerated(dir string, all []generated, started time.Time, 
 		}
 		name, _ := filepath.Rel(dir, g.path) // both are absolute
 		if g.doubtful {
-			sayf(opts.Output, "warning: the Worker imports %s, which this deploy did not write; if a command makes it, set that as build in %s", name, manifest.FileName)
+			project.Sayf(opts.Output, "warning: the Worker imports %s, which this deploy did not write; if a command makes it, set that as build in %s", name, manifest.FileName)
 			continue
 		}
 		if !s.Manifest.NoInstall {
-			return inputf("%s is generated, but this deploy did not write it, so it may have old code; set the command that makes it as build in %s. "+
+			return project.Inputf("%s is generated, but this deploy did not write it, so it may have old code; set the command that makes it as build in %s. "+
 				"If that command skips unchanged files, delete %[1]s. To deploy it as it is, use --set noInstall=true", name, manifest.FileName)
 		}
-		sayf(opts.Output, "warning: this deploy did not write %s; with noInstall, build it first", name)
+		project.Sayf(opts.Output, "warning: this deploy did not write %s; with noInstall, build it first", name)
 		break
 	}
 	return nil
@@ -96,28 +98,28 @@ func (s *Source) checkGenerated(dir string, all []generated, started time.Time, 
 // findGenerated returns the outermost generated folder that holds a path, or the path itself. It is generated if
 // Git ignores it, if it lies in a hidden folder of the project, or if the caller knows so.
 func findGenerated(dir, path string, known bool) (_ generated, found bool) {
-	if isInstalled(strings.TrimPrefix(path, dir)) {
+	if npm.IsInstalled(strings.TrimPrefix(path, dir)) {
 		return generated{}, false
 	}
 	hasRules := false
-	for root := range ancestors(filepath.Dir(path)) {
-		text, _ := readText(root, ".gitignore") // an unreadable one has no rules
+	for root := range project.Ancestors(filepath.Dir(path)) {
+		text, _ := project.ReadText(root, ".gitignore") // an unreadable one has no rules
 		hasRules = hasRules || text != ""
 		ignored := archive.Matcher(text)
 		covers := func(path string) bool {
 			name, _ := filepath.Rel(root, path) // both are absolute
-			if exists(path + "/.") {
+			if project.Exists(path + "/.") {
 				name = filepath.Join(name, "index.html") // for a pattern such as dist/*
 			}
 			return filepath.IsLocal(name) && ignored(filepath.ToSlash(name))
 		}
 		// A repository that ignores the whole project says nothing about its files.
 		if covers(path) && !covers(filepath.Join(dir, "package.json")) {
-			for filepath.Dir(path) != root && !isWithin(filepath.Dir(path), dir) && covers(filepath.Dir(path)) {
+			for filepath.Dir(path) != root && !project.IsWithin(filepath.Dir(path), dir) && covers(filepath.Dir(path)) {
 				path = filepath.Dir(path)
 			}
 			return generated{path: path, root: root, ignored: ignored}, true
-		} else if exists(filepath.Join(root, ".git")) {
+		} else if project.Exists(filepath.Join(root, ".git")) {
 			break
 		}
 	}
@@ -135,7 +137,7 @@ func (g generated) isCurrent(started time.Time, built bool) bool {
 		return true
 	}
 	return built && !written.Before(newestFile(g.root, func(name string) bool {
-		own := slices.Contains([]string{".git", ".wrangler", nodeModules, manifest.FileName}, filepath.Base(name))
+		own := slices.Contains([]string{".git", ".wrangler", npm.Modules, manifest.FileName}, filepath.Base(name))
 		return own || g.ignored(name) || filepath.Join(g.root, name) == g.path
 	}))
 }

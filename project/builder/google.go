@@ -5,6 +5,8 @@ import (
 	"os"
 	"path"
 	"strings"
+
+	"github.com/covey-dev/covey/project"
 )
 
 // These are what the rules propose for Google's Functions Framework, and ask of the user.
@@ -20,7 +22,7 @@ const (
 )
 
 // proposeFirebase comes before the start script, which in Firebase's projects opens a shell for developers.
-func (p *project) proposeFirebase(file string) error {
+func (p *folder) proposeFirebase(file string) error {
 	start := p.npm.Scripts["start"]
 	startsServer := start != "" && !strings.Contains(start, "shell") && !strings.Contains(start, "firebase ")
 	if p.m.Handler != "" || startsServer {
@@ -34,8 +36,8 @@ func (p *project) proposeFirebase(file string) error {
 }
 
 // proposeGoogleGo proposes the program that starts the framework. Google's own build adds one, so a project may lack it.
-func (p *project) proposeGoogleGo(file string) error {
-	module, err := readText(p.dir, file)
+func (p *folder) proposeGoogleGo(file string) error {
+	module, err := project.ReadText(p.dir, file)
 	if !strings.Contains(module, googleGoModule+" ") || p.m.Handler+p.m.Build != "" {
 		return err
 	}

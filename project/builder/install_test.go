@@ -13,6 +13,7 @@ import (
 
 	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/project"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -71,7 +72,7 @@ func writeWheel(t *testing.T, dir, version, tag string, metadata ...string) {
 	t.Helper()
 	info := "quail-" + version + ".dist-info/"
 	var wheel strings.Builder
-	if err := archive.Pack(&wheel, os.DirFS(tree(t, map[string]string{
+	if err := archive.Pack(&wheel, os.DirFS(testenv.Tree(t, map[string]string{
 		"quail/__init__.py": version + " " + tag, "quail/fast.so": amd64, info + "RECORD": "",
 		info + "METADATA": "Metadata-Version: 2.1\nName: quail\nVersion: " + version + "\n" + strings.Join(metadata, "\n"),
 		info + "WHEEL":    "Wheel-Version: 1.0\nRoot-Is-Purelib: false\nTag: " + tag + "\n",
@@ -98,7 +99,7 @@ func TestIntegrationPythonPackagesFitTheNodes(t *testing.T) {
 		t.Run(tool, func(t *testing.T) {
 			t.Setenv("PATH", path)
 			t.Setenv("XDG_CACHE_HOME", t.TempDir())
-			dir := tree(t, map[string]string{
+			dir := testenv.Tree(t, map[string]string{
 				"main.py": "", "requirements.txt": "--no-index\n--find-links " + wheels + "\n-r pins.txt\n", "vendor/quail/__init__.py": "stale",
 			})
 			for _, step := range []struct {
@@ -130,9 +131,9 @@ func TestIntegrationPipInstallsForANewerPython(t *testing.T) {
 	writeWheel(t, wheels, "2.0", "py3-none-any", "Requires-Python: >=3.41")
 	hashed := "quail==1.0 --hash=sha256:" + sh(t, wheels, "sha256sum quail-1.0* | cut -c-64")
 	for _, requirement := range []string{"quail", hashed} {
-		dir := tree(t, map[string]string{"main.py": "", "requirements.txt": "--no-index\n--find-links " + wheels + "\n" + requirement})
+		dir := testenv.Tree(t, map[string]string{"main.py": "", "requirements.txt": "--no-index\n--find-links " + wheels + "\n" + requirement})
 		code, said := makeFor(t, dir, wire.Platform{OS: "linux", Arch: "amd64", Versions: map[string]string{"python": "3.40"}})
-		if !exists(unzip(t, code.Artifacts[0]) + "/vendor/quail-1.0.dist-info") {
+		if !project.Exists(unzip(t, code.Artifacts[0]) + "/vendor/quail-1.0.dist-info") {
 			t.Errorf("%s did not give version 1.0:\n%s", requirement, said)
 		}
 	}
@@ -146,12 +147,12 @@ func TestPythonProjectFormats(t *testing.T) {
 		"[./lib] []":              {"requirements.txt": "-e ./lib", "lib/setup.py": ""},
 		"[a B_c==2] []":           {"pyproject.toml": "[project]\ndependencies = ['a', 'B_c==2']"},
 	} {
-		got, err := readPythonProject(t.Context(), tree(t, files))
+		got, err := readPythonProject(t.Context(), testenv.Tree(t, files))
 		if p, ok := got.(*pythonProject); !ok || fmt.Sprint(p.requirements, p.constraints) != want {
 			t.Errorf("got %+v, %v; want %s", got, err, want)
 		}
 	}
-	if _, err := readPythonProject(t.Context(), tree(t, map[string]string{"requirements.txt": "-r requirements.txt"})); err == nil {
+	if _, err := readPythonProject(t.Context(), testenv.Tree(t, map[string]string{"requirements.txt": "-r requirements.txt"})); err == nil {
 		t.Error("a circular include was accepted")
 	}
 }
@@ -161,7 +162,7 @@ func TestIntegrationTypeScriptRunsWithItsPackages(t *testing.T) {
 	testenv.Program(t, "npm")
 	t.Setenv("XDG_CACHE_HOME", t.TempDir())
 	t.Setenv("npm_config_offline", "true")
-	root := tree(t, map[string]string{
+	root := testenv.Tree(t, map[string]string{
 		"bird/package.json":            `{"name": "bird", "version": "1.0.0", "type": "module", "exports": {"import": "./index.js"}}`,
 		"f/package.json":               `{"dependencies": {"bird": "file:../bird"}, "devDependencies": {"absent": "1"}}`,
 		"f/node_modules/bird/index.js": "stale",
@@ -176,18 +177,18 @@ func TestIntegrationTypeScriptRunsWithItsPackages(t *testing.T) {
 		code, _ := makeFor(t, filepath.Join(root, "f"))
 		dir := unzip(t, code.Artifacts[0])
 		out, err := exec.CommandContext(t.Context(), "node", dir+"/src/index.mjs").CombinedOutput()
-		if string(out) != strings.ToUpper(name)+"!! string\n" || exists(dir+"/src/index.js") || code.Handler != "src/index.handler" {
+		if string(out) != strings.ToUpper(name)+"!! string\n" || project.Exists(dir+"/src/index.js") || code.Handler != "src/index.handler" {
 			t.Errorf("%+v: %s, %v", code, out, err)
 		}
 	}
-	if exists(root + "/f/package-lock.json") {
+	if project.Exists(root + "/f/package-lock.json") {
 		t.Error("npm wrote to the function's directory")
 	}
 }
 
 func TestDevelopersFilesAreLeftOutAndSecretsAreNamed(t *testing.T) {
 	t.Parallel()
-	code, output := makeFor(t, tree(t, map[string]string{
+	code, output := makeFor(t, testenv.Tree(t, map[string]string{
 		"covey.yaml": "include: ['*', d, '!d/k.pem']", ".coveyignore": "\ufeffnotes\r\n!.env.shared\r\n",
 		"main.py": "", "notes": "", ".env": "", ".env.local": "", ".env.shared": "", "py3/pyvenv.cfg": "", "py3/lib/x.py": "", ".idea/x": "",
 		"d/k.pem": "", "d/ca.pem": "-----BEGIN CERTIFICATE-----\nMII", "d/account.json": `"-----BEGIN PRIVATE KEY-----\nMII"`,
@@ -209,9 +210,9 @@ func TestGoModuleNeedsNoCopyOfTheSDK(t *testing.T) {
 	t.Setenv("XDG_CACHE_HOME", t.TempDir())
 	t.Setenv("GOPROXY", "off")
 	const module = "module example.com/f\n\ngo 1.22\n"
-	dir := tree(t, map[string]string{"go.mod": module, "main.go": `package main; import covey "` + coveyModule + `/plugins/sdk/go"; func main() { covey.Serve(nil) }`})
+	dir := testenv.Tree(t, map[string]string{"go.mod": module, "main.go": `package main; import covey "` + coveyModule + `/plugins/sdk/go"; func main() { covey.Serve(nil) }`})
 	code, _ := makeFor(t, dir)
-	if after, _ := readText(dir, "go.mod"); after != module || !linksModule(code.Artifacts[0].Path, coveyModule) {
+	if after, _ := project.ReadText(dir, "go.mod"); after != module || !linksModule(code.Artifacts[0].Path, coveyModule) {
 		t.Errorf("got %+v and go.mod %q", code, after)
 	}
 }

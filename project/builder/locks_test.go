@@ -21,6 +21,9 @@ import (
 	"testing"
 
 	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/project"
+	"github.com/covey-dev/covey/project/npm"
+	"github.com/covey-dev/covey/project/tool"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -86,7 +89,7 @@ func (r *registry) publishNPM(name, version, postinstall string, dependency ...s
 func (r *registry) publishWheel(name, version, requires string) {
 	info := name + "-" + version + ".dist-info/"
 	var wheel bytes.Buffer
-	if err := archive.Pack(&wheel, os.DirFS(tree(r.t, map[string]string{
+	if err := archive.Pack(&wheel, os.DirFS(testenv.Tree(r.t, map[string]string{
 		name + ".py": fmt.Sprintf("VERSION = '%s@%s'", name, version), info + "RECORD": "",
 		info + "METADATA": fmt.Sprintf("Metadata-Version: 2.1\nName: %s\nVersion: %s\n%s", name, version, requires),
 		info + "WHEEL":    "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n",
@@ -102,7 +105,7 @@ func (r *registry) publishWheel(name, version, requires string) {
 
 func sh(t *testing.T, dir, script string) string {
 	t.Helper()
-	cmd := tool(t.Context(), dir, "/bin/sh", "-ec", script)
+	cmd := tool.Command(t.Context(), dir, "/bin/sh", "-ec", script)
 	var said strings.Builder
 	cmd.Stderr = &said
 	out, err := cmd.Output()
@@ -180,7 +183,7 @@ func TestIntegrationNodePackagesAreThoseOfTheProjectsTool(t *testing.T) {
 			if c.tool == "pnpm" {
 				files["pnpm-workspace.yaml"] = "packages: [api, billing, other]" + map[bool]string{true: "\nnodeLinker: hoisted"}[name != c.tool]
 			}
-			root := tree(t, files)
+			root := testenv.Tree(t, files)
 			sh(t, root, c.tool+" install; rm -f "+forged)
 			r.publishNPM("dep", "1.1.0", "")
 			r.publishNPM("dep", "2.1.0", "")
@@ -195,7 +198,7 @@ func TestIntegrationNodePackagesAreThoseOfTheProjectsTool(t *testing.T) {
 			if extra := sh(t, deployed, "find . -name tester -o -name unrelated -o -name ran -o -name other -o -name private -o -name .npmrc"); extra != "" || !strings.Contains(said, "skipped the install scripts of stranger;") {
 				t.Errorf("also deployed: %s\n%s", extra, said)
 			}
-			if exists(forged) || !strings.Contains(said, "calls itself trusted") || sh(t, deployed, "find . -name built") == "" {
+			if project.Exists(forged) || !strings.Contains(said, "calls itself trusted") || sh(t, deployed, "find . -name built") == "" {
 				t.Errorf("want the script of indirect to run, and not that of the forged package:\n%s", said)
 			}
 			if !strings.Contains(said, "billing/keys/id_rsa looks like a secret") || strings.Count(said, "looks like a secret") != 1 {
@@ -210,27 +213,8 @@ func TestIntegrationNodePackagesAreThoseOfTheProjectsTool(t *testing.T) {
 	}
 }
 
-func TestScriptsRunOnlyForThePackageThatIsNamed(t *testing.T) {
-	t.Parallel()
-	p := nodeProject{allowed: map[string]bool{"esbuild": true, "esbuild@2": false, "sharp@1": true}}
-	for _, c := range []struct {
-		dir, name, version string
-		want               bool
-	}{
-		{"esbuild", "esbuild", "1", true},
-		{"esbuild", "esbuild", "2", false},
-		{"@evil/esbuild", "esbuild", "1", false},
-		{"sharp", "sharp", "1", true},
-		{"sharp", "sharp", "2", false},
-	} {
-		if got := p.allows("/app/node_modules/"+c.dir, packageJSON{Name: c.name, Version: c.version}); got != c.want {
-			t.Errorf("%+v: got %t", c, got)
-		}
-	}
-}
-
 func TestCachedPackagesFollowMembersAndIndexes(t *testing.T) {
-	root := tree(t, map[string]string{
+	root := testenv.Tree(t, map[string]string{
 		"package.json": `{"workspaces": ["a"], "dependencies": {"a": "*"}}`, "a/package.json": `{"name": "a"}`, "a/index.js": "old", "requirements.txt": "corp",
 	})
 	changes := func(read func(context.Context, string) (installer, error), change func()) bool {
@@ -239,13 +223,13 @@ func TestCachedPackagesFollowMembersAndIndexes(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			return fmt.Sprint(p.inputs())
+			return fmt.Sprint(p.Inputs())
 		}
 		before := inputs()
 		change()
 		return inputs() != before
 	}
-	if !changes(func(_ context.Context, dir string) (installer, error) { return readNodeProject(dir, "") }, func() { save(t, root, "a/index.js", "new") }) {
+	if !changes(func(_ context.Context, dir string) (installer, error) { return npm.ForDeploy(dir, "") }, func() { save(t, root, "a/index.js", "new") }) {
 		t.Error("a workspace's root would ship a member's old code")
 	}
 	if !changes(readPythonProject, func() { t.Setenv("PIP_INDEX_URL", "http://127.0.0.1:1/private") }) {
@@ -271,15 +255,15 @@ func TestIntegrationPythonPackagesAreThoseOfTheProjectsTool(t *testing.T) {
 			r.publishWheel("seed", "1.0", "")
 			r.publishWheel("tester", "1.0", "")
 			r.publishWheel("quail", "1.0", "Requires-Dist: seed\n")
-			project := "[project]\nname = 'api'\nversion = '0'\nrequires-python = '>=3.9'\ndependencies = ['quail']\n[dependency-groups]\ndev = ['tester']\n" +
+			text := "[project]\nname = 'api'\nversion = '0'\nrequires-python = '>=3.9'\ndependencies = ['quail']\n[dependency-groups]\ndev = ['tester']\n" +
 				strings.Replace(c.settings, "URL", r.url+"/simple", 1)
-			dir := tree(t, map[string]string{"pyproject.toml": project, "main.py": "import quail, seed; print(quail.VERSION, seed.VERSION)"})
+			dir := testenv.Tree(t, map[string]string{"pyproject.toml": text, "main.py": "import quail, seed; print(quail.VERSION, seed.VERSION)"})
 			sh(t, dir, c.install)
 			r.publishWheel("seed", "2.0", "")
 			r.publishWheel("quail", "2.0", "Requires-Dist: seed\n")
 			code, said := makeFor(t, dir)
 			deployed := unzip(t, code.Artifacts[0])
-			if here, there := sh(t, dir, ".venv/bin/python main.py"), sh(t, deployed, "PYTHONPATH=vendor python3 -B main.py"); here != there || exists(deployed+"/vendor/tester.py") {
+			if here, there := sh(t, dir, ".venv/bin/python main.py"), sh(t, deployed, "PYTHONPATH=vendor python3 -B main.py"); here != there || project.Exists(deployed+"/vendor/tester.py") {
 				t.Errorf("here %s, deployed %s\n%s", here, there, said)
 			}
 			// A change to the code leaves the dependencies' archive as it is.
@@ -287,7 +271,7 @@ func TestIntegrationPythonPackagesAreThoseOfTheProjectsTool(t *testing.T) {
 			if again, _ := makeFor(t, dir); again.Artifacts[0].Parts[0].Blob != code.Artifacts[0].Parts[0].Blob || len(listZip(t, again.Artifacts[0].Path)) > 4 {
 				t.Errorf("the code has %q", listZip(t, again.Artifacts[0].Path))
 			}
-			save(t, dir, "pyproject.toml", strings.Replace(project, "'quail'", "'quail>=2'", 1))
+			save(t, dir, "pyproject.toml", strings.Replace(text, "'quail'", "'quail>=2'", 1))
 			if _, err := readPythonProject(t.Context(), dir); err == nil {
 				t.Error("a stale lock file was accepted")
 			}
@@ -317,7 +301,7 @@ func TestIntegrationPipPackagesAreThoseOfTheProjectsTool(t *testing.T) {
 		r.publishWheel("quail", version, "Provides-Extra: fast\nRequires-Dist: seed\nRequires-Dist: speedup; extra == 'fast'\n")
 	}
 	isolate(t, t.TempDir())
-	dir, own := tree(t, pipProject(r.url+"/simple")), t.TempDir()
+	dir, own := testenv.Tree(t, pipProject(r.url+"/simple")), t.TempDir()
 	sh(t, dir, "python3 -m pip install -q --no-compile -r requirements.txt --target "+own)
 	const list = "cat *.py; echo; echo *.dist-info"
 	want := sh(t, own, list)
@@ -371,7 +355,7 @@ func TestGoModulesAreThoseOfTheProjectsTool(t *testing.T) {
 		{"workspace", "cd ..; go work init api billing", "v1.1.0 ours"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			dir := tree(t, map[string]string{
+			dir := testenv.Tree(t, map[string]string{
 				"api/go.mod":     "module api\ngo 1.21\nrequire (\ncorp.test/dep v1.0.0\ncorp.test/billing v1.0.0\n)",
 				"api/main.go":    `package main; import ("corp.test/billing"; "corp.test/dep"); func main() { println(dep.Version, billing.Version) }`,
 				"api/covey.yaml": "runtime: exec",
@@ -399,7 +383,7 @@ func TestIntegrationABuildScriptGetsTheLockedPackages(t *testing.T) {
 	t.Setenv("NPM_CONFIG_REGISTRY", r.url)
 	r.publishNPM("bundler", "1.0.0", "")
 	r.publishNPM("bundler", "2.0.0", "")
-	dir := tree(t, map[string]string{
+	dir := testenv.Tree(t, map[string]string{
 		"package.json": `{"scripts": {"start": "node out.js", "build": "cp node_modules/bundler/index.js out.js"}, "devDependencies": {"bundler": "1.0.0"}}`,
 	})
 	// As after a git pull, the lock file is newer than node_modules.
@@ -421,7 +405,7 @@ func TestIntegrationACommandGetsTheDevelopmentToolsThatItUses(t *testing.T) {
 	t.Setenv("npm_config_registry", r.url)
 	t.Setenv("NPM_CONFIG_REGISTRY", r.url)
 	r.publishNPM("loader", "1.0.0", "")
-	dir := tree(t, map[string]string{
+	dir := testenv.Tree(t, map[string]string{
 		"package.json": `{"scripts": {"start": "go-on app.js"}, "devDependencies": {"loader": "1", "runner": "file:tool"}}`, "app.js": "",
 		"tool/package.json": `{"name": "runner", "bin": {"go-on": "cli.js"}}`, "tool/cli.js": "",
 	})
@@ -429,7 +413,7 @@ func TestIntegrationACommandGetsTheDevelopmentToolsThatItUses(t *testing.T) {
 	for command, want := range map[string]bool{"node app.js": false, "node loader.js": false, "node -r loader/index.js app.js": true, "npm start": true} {
 		sh(t, dir, "echo command: "+command+" >covey.yaml")
 		code, said := makeFor(t, dir)
-		if got := exists(unzip(t, code.Artifacts[0]) + "/node_modules/loader"); got != want || strings.Contains(said, "deployed too") != want {
+		if got := project.Exists(unzip(t, code.Artifacts[0]) + "/node_modules/loader"); got != want || strings.Contains(said, "deployed too") != want {
 			t.Errorf("%s: deployed is %t\n%s", command, got, said)
 		}
 	}
@@ -450,7 +434,7 @@ func TestALockFileNeedsItsTool(t *testing.T) {
 		"pipenv requirements": {"main.py": "", "Pipfile.lock": ""},
 		"`uv lock`":           {"main.py": "", "pyproject.toml": python + "\n[tool.uv.sources]\na = {workspace = true}"},
 	} {
-		s, _ := loadOne(tree(t, files))
+		s, _ := loadOne(testenv.Tree(t, files))
 		if _, err := s.Make(t.Context(), Options{Dir: t.TempDir(), Output: io.Discard}); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
@@ -482,10 +466,10 @@ func TestWebAppsAreRecognized(t *testing.T) {
 		"http ruby app.rb":        {"covey.yaml": "command: ruby app.rb", "app.rb": ""},
 		"http rackup":             {"covey.yaml": "name: f\ncommand: rackup\ndomains: [example.com]", "app.rb": ""},
 	} {
-		code, said := makeFor(t, tree(t, files))
+		code, said := makeFor(t, testenv.Tree(t, files))
 		if got := code.Runtime + " " + code.Handler + code.Command; got != want || said == "" || code.Static != (want == "static ") {
 			t.Errorf("got %q, want %q: %s", got, want, said)
-		} else if strings.HasSuffix(want, ".jar") && !exists(filepath.Join(unzip(t, code.Artifacts[0]), "app.jar")) {
+		} else if strings.HasSuffix(want, ".jar") && !project.Exists(filepath.Join(unzip(t, code.Artifacts[0]), "app.jar")) {
 			t.Error("the jar was unpacked")
 		}
 	}
@@ -498,7 +482,7 @@ func TestServerCodeIsNeverTakenForASite(t *testing.T) {
 		for name := range strings.FieldsSeq(names) {
 			files[name] = map[bool]string{true: "require('node:http').createServer(f).listen(80)", false: "{}"}[name == "app.js"]
 		}
-		s, _ := loadOne(tree(t, files))
+		s, _ := loadOne(testenv.Tree(t, files))
 		if code, err := s.Make(t.Context(), Options{Dir: t.TempDir(), Output: io.Discard}); err == nil && code.Static {
 			t.Errorf("%s would be public", names)
 		}

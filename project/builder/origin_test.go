@@ -9,18 +9,6 @@ import (
 	"github.com/covey-dev/covey/test/testenv"
 )
 
-func TestWorkspacePatternsHaveAlternatives(t *testing.T) {
-	t.Parallel()
-	for pattern, want := range map[string]bool{
-		"{libs,apps}/*": true, "{a,{b,apps}}/{api,web}": true, "@(libs|apps)/*": true, "apps/!(docs)": true,
-		"{libs,tools}/*": false, "apps/!(docs|api)": false, "apps/* !apps/{api,web}": false,
-	} {
-		if got := isMember("/w", "/w/apps/api", strings.Fields(pattern)); got != want {
-			t.Errorf("%s: got %t", pattern, got)
-		}
-	}
-}
-
 func TestIntegrationRegistryNeverReplacesALocalPackage(t *testing.T) {
 	testenv.Slow(t)
 	testenv.Program(t, "/usr/bin/npm")
@@ -36,7 +24,7 @@ func TestIntegrationRegistryNeverReplacesALocalPackage(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			isolate(t, "/usr/bin")
-			root := tree(t, map[string]string{
+			root := testenv.Tree(t, map[string]string{
 				"package.json":              `{"workspaces": ["{apps,libs}/*"]}`,
 				"libs/billing/package.json": `{"name": "billing", "version": "1.0.0"}`, "libs/billing/index.js": "module.exports = 'is ours'",
 				"apps/api/package.json": `{"name": "api", "dependencies": {"billing": "*"}}`, "apps/api/index.js": "console.log(require('billing'))",
@@ -59,23 +47,8 @@ func TestIntegrationStaleOutputOfAnInstallScriptIsNamed(t *testing.T) {
 	testenv.Slow(t)
 	testenv.Program(t, "/usr/bin/npm")
 	isolate(t, "/usr/bin")
-	_, said := makeFor(t, tree(t, map[string]string{"package.json": `{"scripts": {"postinstall": "echo new >client.js"}}`, "index.js": "", "client.js": "old"}))
+	_, said := makeFor(t, testenv.Tree(t, map[string]string{"package.json": `{"scripts": {"postinstall": "echo new >client.js"}}`, "index.js": "", "client.js": "old"}))
 	if !strings.Contains(said, "scripts change client.js") || strings.Count(said, "scripts change") != 1 {
 		t.Error(said)
-	}
-}
-
-func TestAPackageAmongAnothersFilesBorrowsItsName(t *testing.T) {
-	t.Parallel()
-	root := tree(t, map[string]string{
-		"yarn.lock": "sharp@^1:\n", "node_modules/.yarn-state.yml": `    - "node_modules/good/node_modules/sharp"`,
-		"node_modules/.pnpm/lock.yaml": "      sharp: 1.0.0", "node_modules/.modules.yaml": "    - node_modules/good/node_modules/sharp",
-	})
-	for _, tool := range []string{"yarn", "pnpm"} {
-		for within, want := range map[string]bool{"": false, "good/node_modules/": false, "evil/node_modules/": true, "evil/.pnpm/sharp@1/node_modules/": true} {
-			if got := (&nodeProject{dir: root, root: root, tool: tool}).borrowsName(root+"/node_modules/"+within+"sharp", "sharp"); got != want {
-				t.Errorf("%s, in %q: got %t", tool, within, got)
-			}
-		}
 	}
 }

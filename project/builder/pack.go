@@ -13,7 +13,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -22,6 +21,8 @@ import (
 	"github.com/covey-dev/covey/internal/language"
 	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/project"
+	"github.com/covey-dev/covey/project/npm"
 )
 
 // dependencies says where a language's packages are declared, and where they go.
@@ -32,7 +33,7 @@ type dependencies struct{ language, project, into string }
 func (s *Source) project(t *target, files ...string) string {
 	for _, dir := range []string{t.dir, s.Dir} {
 		for _, name := range files {
-			if t.kind == directory && !s.Manifest.NoInstall && exists(filepath.Join(dir, name)) {
+			if t.kind == directory && !s.Manifest.NoInstall && project.Exists(filepath.Join(dir, name)) {
 				return dir
 			}
 		}
@@ -47,12 +48,12 @@ func (s *Source) npmProject(t *target) string {
 	if dir == "" {
 		return ""
 	}
-	if (s.Manifest.Build != "" || t.dir != s.Dir) && exists(filepath.Join(t.dir, nodeModules)) {
-		if p, err := findNodeProject(dir); err != nil || p.root == p.dir {
+	if (s.Manifest.Build != "" || t.dir != s.Dir) && project.Exists(filepath.Join(t.dir, npm.Modules)) {
+		if p, err := npm.Find(dir); err != nil || !p.IsMember() {
 			return ""
 		}
 	}
-	if file, err := readPackageJSON(dir); err == nil && len(file.Dependencies)+len(file.Optional)+len(file.Dev) == 0 && !needsInstall(dir, file) {
+	if file, err := npm.ReadPackage(dir); err == nil && len(file.Dependencies)+len(file.Optional)+len(file.Dev) == 0 && !npm.NeedsInstall(dir, file) {
 		return ""
 	}
 	return dir
@@ -71,7 +72,7 @@ func (s *Source) dependencies(t *target, runtime string, output io.Writer) (all 
 	for _, f := range t.names {
 		top, _, ok := strings.Cut(f.Name, ".dist-info/")
 		if ok && (s.Manifest.Build != "" || !strings.Contains(top, "/")) {
-			sayf(output, "warning: the directory already has Python packages (%s), so Covey installs none", top)
+			project.Sayf(output, "warning: the directory already has Python packages (%s), so Covey installs none", top)
 			return all
 		}
 	}
@@ -88,7 +89,7 @@ func (t *target) archives(ctx context.Context, deps []dependencies, opts Options
 	case t.packErr != nil:
 		return nil, t.packErr
 	case len(t.names)+len(t.generated) == 0:
-		return nil, inputf("%s: there are no files to deploy", t.path)
+		return nil, project.Inputf("%s: there are no files to deploy", t.path)
 	}
 	t.warnAboutSecrets(opts.Output)
 	own := Artifact{Path: t.zip}
@@ -184,8 +185,8 @@ func (t *target) collect(ctx context.Context, deps []dependencies, p wire.Platfo
 		} else if dir == "" {
 			continue
 		}
-		if notes, _ := readText(filepath.Dir(dir), notesFile); notes != "" {
-			sayf(output, "%s", strings.TrimSpace(notes))
+		if notes, _ := project.ReadText(filepath.Dir(dir), notesFile); notes != "" {
+			project.Sayf(output, "%s", strings.TrimSpace(notes))
 		}
 		list, err := listInstalled(dir)
 		if err != nil {
@@ -243,34 +244,12 @@ func packageOf(name string) string {
 	return strings.ToLower(name)
 }
 
-// maxKeyFile is the size up to which a file is searched for a private key.
-const maxKeyFile = 16 << 10
-
 // warnAboutSecrets names the files that look like credentials.
 func (t *target) warnAboutSecrets(output io.Writer) {
 	if _, err := fs.Stat(t.files, ".env"); err == nil && t.kind == directory && !t.has(".env") {
-		sayf(output, "note: .env is not packaged; --env-file sets variables from a file")
+		project.Sayf(output, "note: .env is not packaged; --env-file sets variables from a file")
 	}
-	for _, name := range t.secrets() {
-		sayf(output, "warning: %s looks like a secret and is packaged; list it in .coveyignore to leave it out", name)
+	for _, name := range project.Secrets(t.files, t.names) {
+		project.Sayf(output, "warning: %s looks like a secret and is packaged; list it in .coveyignore to leave it out", name)
 	}
-}
-
-// secrets returns up to ten files that look like credentials. It skips dependencies, which often contain test keys.
-func (t *target) secrets() []string {
-	name := regexp.MustCompile(`(?i)^(id_(rsa|dsa|ecdsa|ed25519)|(credentials|secrets?)(\.(json|ya?ml|toml|txt|csv))?|kubeconfig|\.env\..*|.*\.(env|key|p12|pfx|jks|tfstate|tfvars|token))$`)
-	key := regexp.MustCompile(`PRIVATE KEY-----(\s|\\n)+[\w+/]|\bAKIA[A-Z2-7]{16}\b`)
-	vendored := regexp.MustCompile(`(^|/)(node_modules|vendor|site-packages|botocore)/`)
-	found := t.matching(func(f archive.File) bool {
-		if vendored.MatchString(f.Name) {
-			return false
-		}
-		var text []byte
-		if f.Size > 0 && f.Size <= maxKeyFile {
-			text, _ = fs.ReadFile(t.files, f.Name) // packing reports the error
-		}
-		mayHoldKey := bytes.Contains(text, []byte("KEY--")) || bytes.Contains(text, []byte("AKIA"))
-		return name.MatchString(path.Base(f.Name)) || mayHoldKey && key.Match(text)
-	})
-	return found[:min(len(found), 10)]
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/project"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -78,7 +79,7 @@ func TestSplitRefusesWhatNoBlobHolds(t *testing.T) {
 
 func TestDigestIsRememberedOnlyWhileItIsSafe(t *testing.T) {
 	t.Setenv("XDG_CACHE_HOME", t.TempDir())
-	dir := tree(t, map[string]string{"weights": "quail"})
+	dir := testenv.Tree(t, map[string]string{"weights": "quail"})
 	from := &fileSet{path: dir, files: os.DirFS(dir)}
 	entries := []entry{from.entry(archive.File{Name: "weights", Size: 5}, "")}
 	pack := func(now time.Time) (_ Part, packed bool) {
@@ -144,10 +145,10 @@ func TestIntegrationAdvisedCPUBuildIsInstalled(t *testing.T) {
 		t.Fatalf("the advice is %q", a.Advice)
 	}
 	option, _, _ := strings.Cut(lines[1], "URL")
-	dir := tree(t, map[string]string{"main.py": "def handler(e, c): pass", "requirements.txt": "models\n" + option + cpu.url + "/simple\n" + lines[2]})
+	dir := testenv.Tree(t, map[string]string{"main.py": "def handler(e, c): pass", "requirements.txt": "models\n" + option + cpu.url + "/simple\n" + lines[2]})
 	code, said := makeFor(t, dir)
 	deployed := unzip(t, code.Artifacts[0])
-	if !exists(deployed+"/vendor/torch-2.9.0+cpu.dist-info") || exists(deployed+"/vendor/triton.py") {
+	if !project.Exists(deployed+"/vendor/torch-2.9.0+cpu.dist-info") || project.Exists(deployed+"/vendor/triton.py") {
 		t.Error(said)
 	}
 }

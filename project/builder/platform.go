@@ -13,6 +13,7 @@ import (
 
 	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/project"
 )
 
 // platform returns the platform that the packaged files require. A package is tied to
@@ -27,7 +28,7 @@ func (t *target) platform() (os, arch string, err error) {
 		}
 		found, known := archName(m)
 		if !known {
-			unsupported = inputf("%s is built for %v, which Covey does not support", path.Join(t.path, name), m)
+			unsupported = project.Inputf("%s is built for %v, which Covey does not support", path.Join(t.path, name), m)
 			continue
 		}
 		if arch != "" && arch != found {
@@ -124,19 +125,19 @@ func archName(m elf.Machine) (string, bool) {
 func inspect(path string) (Artifact, error) {
 	f, err := elf.Open(path)
 	if err != nil {
-		return Artifact{}, inputf("%s is neither a Go package nor a Linux binary: %w", path, err)
+		return Artifact{}, project.Inputf("%s is neither a Go package nor a Linux binary: %w", path, err)
 	}
 	defer f.Close() // read-only
 	arch, ok := archName(f.Machine)
 	if !ok {
-		return Artifact{}, inputf("%s is built for %v, which Covey does not support", path, f.Machine)
+		return Artifact{}, project.Inputf("%s is built for %v, which Covey does not support", path, f.Machine)
 	}
 	if f.Type != elf.ET_EXEC && f.Type != elf.ET_DYN {
-		return Artifact{}, inputf("%s is not a program", path)
+		return Artifact{}, project.Inputf("%s is not a program", path)
 	}
 	for _, p := range f.Progs {
 		if p.Type == elf.PT_INTERP {
-			return Artifact{}, inputf("%s is dynamically linked, but the go runtime needs a static binary: build it with CGO_ENABLED=0", path)
+			return Artifact{}, project.Inputf("%s is dynamically linked, but the go runtime needs a static binary: build it with CGO_ENABLED=0", path)
 		}
 	}
 	return Artifact{Path: path, OS: "linux", Arch: arch}, nil

@@ -3,7 +3,6 @@ package builder
 import (
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"testing"
 
@@ -35,7 +34,7 @@ func TestIntegrationABuiltSiteHasOnlyPublicFiles(t *testing.T) {
 	} {
 		files["covey.yaml"] += "\nruntime: static\ncode: dist"
 		files["index.html"], files["site/index.html"], files["package.json"] = "", "", `{"scripts": {"start": "docusaurus start", "build": "cp -r site dist"}}`
-		if got := packaged(t, tree(t, files)); !strings.Contains(got, want) {
+		if got := packaged(t, testenv.Tree(t, files)); !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
@@ -43,7 +42,7 @@ func TestIntegrationABuiltSiteHasOnlyPublicFiles(t *testing.T) {
 
 func TestASiteNamesTheFilesThatGitIgnores(t *testing.T) {
 	t.Parallel()
-	if _, said := makeFor(t, tree(t, map[string]string{"covey.yaml": "runtime: static", "index.html": "", "drafts/a": "", ".gitignore": "drafts/\n"})); !strings.Contains(said, "such as drafts/a;") {
+	if _, said := makeFor(t, testenv.Tree(t, map[string]string{"covey.yaml": "runtime: static", "index.html": "", "drafts/a": "", ".gitignore": "drafts/\n"})); !strings.Contains(said, "such as drafts/a;") {
 		t.Error(said)
 	}
 }
@@ -54,7 +53,7 @@ func TestIntegrationAProjectKeepsItsTypeScriptRunner(t *testing.T) {
 	isolate(t, "/usr/bin")
 	t.Setenv("npm_config_offline", "true")
 	for start, want := range map[string]string{"tsx s.ts": "http tsx s.ts:", "node s.ts": "http node --enable-source-maps s.cjs:"} {
-		if got := packaged(t, tree(t, map[string]string{
+		if got := packaged(t, testenv.Tree(t, map[string]string{
 			"package.json": `{"scripts": {"start": "` + start + `"}, "devDependencies": {"tsx": "file:tool"}}`, "s.ts": "",
 			"tool/package.json": `{"name": "tsx", "version": "1.0.0"}`,
 		})); !strings.HasPrefix(got, want) {
@@ -68,7 +67,7 @@ func TestIntegrationMembersAreBuiltBeforeTheAppThatUsesThem(t *testing.T) {
 	testenv.Program(t, "/usr/bin/npm")
 	isolate(t, "/usr/bin")
 	t.Setenv("npm_config_offline", "true")
-	code, said := makeFor(t, tree(t, map[string]string{
+	code, said := makeFor(t, testenv.Tree(t, map[string]string{
 		"package.json":     `{"workspaces": ["api", "lib", "other"]}`,
 		"api/package.json": `{"name": "api", "dependencies": {"lib": "*"}, "scripts": {"start": "node out", "build": "cp ../lib/out ."}}`,
 		"lib/package.json": `{"name": "lib", "version": "1.0.0", "scripts": {"build": "echo fresh >out"}}`, "lib/out": "stale",
@@ -85,7 +84,7 @@ func TestIntegrationALinkToAMemberKeepsItsWorkspace(t *testing.T) {
 	testenv.Program(t, "/usr/bin/npm")
 	isolate(t, "/usr/bin")
 	t.Setenv("npm_config_offline", "true")
-	root := tree(t, map[string]string{
+	root := testenv.Tree(t, map[string]string{
 		"w/package.json":     `{"workspaces": ["*"]}`,
 		"w/api/package.json": `{"name": "api", "dependencies": {"lib": "*"}}`, "w/api/index.js": "",
 		"w/lib/package.json": `{"name": "lib", "version": "1.0.0"}`, "w/lib/own": "",
@@ -105,7 +104,7 @@ func TestAJarBringsItsClassPath(t *testing.T) {
 	if err := archive.PackFile(&jar, "META-INF/MANIFEST.MF", strings.NewReader("Main-Class: App\r\nClass-Path: . ../up.jar li\r\n b/a.jar\r\n"), false); err != nil {
 		t.Fatal(err)
 	}
-	dir := tree(t, map[string]string{"out/app.jar": jar.String(), "out/lib/a.jar": "", "out/notes": "", "up.jar": ""})
+	dir := testenv.Tree(t, map[string]string{"out/app.jar": jar.String(), "out/lib/a.jar": "", "out/notes": "", "up.jar": ""})
 	if got := packaged(t, dir+"/out/app.jar"); !strings.HasSuffix(got, "java -jar app.jar: app.jar lib/a.jar.") {
 		t.Error(got)
 	}
@@ -113,7 +112,7 @@ func TestAJarBringsItsClassPath(t *testing.T) {
 
 func TestCommandsSelectTheProgramToCompile(t *testing.T) {
 	t.Parallel()
-	s, _ := loadOne(tree(t, map[string]string{"go.mod": "module a.com/shop/v2\n", "main.go": "package main", "cmd/bootstrap/a.go": "", "cmd/api/a.go": "", "hello/main.go": ""}))
+	s, _ := loadOne(testenv.Tree(t, map[string]string{"go.mod": "module a.com/shop/v2\n", "main.go": "package main", "cmd/bootstrap/a.go": "", "cmd/api/a.go": "", "hello/main.go": ""}))
 	module, err := s.target(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -132,20 +131,9 @@ func TestCommandsSelectTheProgramToCompile(t *testing.T) {
 	}
 }
 
-func TestASharedFolderIsNoWorkspace(t *testing.T) {
-	t.Parallel()
-	root := tree(t, map[string]string{"package.json": `{"workspaces": ["*"]}`, "f/package.json": "{}"})
-	if err := os.Chmod(root, os.ModeSticky|0o777); err != nil {
-		t.Fatal(err)
-	}
-	if p, err := findNodeProject(root + "/f"); err != nil || p.workspace {
-		t.Errorf("got %+v, %v", p, err)
-	}
-}
-
 func TestPoetrysOwnTablesDescribeAProject(t *testing.T) {
 	t.Parallel()
-	got := packaged(t, tree(t, map[string]string{
+	got := packaged(t, testenv.Tree(t, map[string]string{
 		"pyproject.toml": "build-system.requires = []\n[tool.poetry]\nname = 'my-shop'\nversion = '1.2'\nscripts.serve = 'shop:main'",
 		"Procfile":       "web: serve", "shop.py": "",
 	}))

@@ -8,6 +8,8 @@ import (
 
 	"github.com/covey-dev/covey/clouds/cloudflare/wrangler"
 	"github.com/covey-dev/covey/internal/shellword"
+	"github.com/covey-dev/covey/project"
+	"github.com/covey-dev/covey/project/npm"
 )
 
 // This file reads how a Worker's package.json releases it. Such a script must never run whole, because it
@@ -139,7 +141,7 @@ func (r *scriptReader) command(text string) (steps []step) {
 	if m := scriptList.FindStringSubmatch(text); m != nil {
 		for pattern := range strings.FieldsSeq(m[1]) {
 			for _, name := range slices.Sorted(maps.Keys(r.scripts)) {
-				if matchesGlob(strings.Trim(pattern, `"'`), name) {
+				if project.MatchesGlob(strings.Trim(pattern, `"'`), name) {
 					steps = append(steps, r.script(name, r.tool+" run "+name)...)
 				}
 			}
@@ -152,8 +154,8 @@ func (r *scriptReader) command(text string) (steps []step) {
 	return []step{{text, kindOf(text)}}
 }
 
-// steps reads one of a package's scripts. It returns nil if there is none.
-func (f packageJSON) steps(name, tool string) []step {
+// stepsOf reads one of a package's scripts. It returns nil if there is none.
+func stepsOf(f npm.Package, name, tool string) []step {
 	if f.Scripts[name] == "" {
 		return nil
 	}
@@ -161,13 +163,13 @@ func (f packageJSON) steps(name, tool string) []step {
 }
 
 // releaseSteps returns those of the script that publishes an environment, up to the step that does.
-func (f packageJSON) releaseSteps(env, tool string) []step {
+func releaseSteps(f npm.Package, env, tool string) []step {
 	others := slices.DeleteFunc(slices.Sorted(maps.Keys(f.Scripts)), func(name string) bool {
-		chosen := f.chosenEnv(name)
+		chosen := chosenEnv(f, name)
 		return chosen != "" && chosen != env
 	})
 	for _, name := range append([]string{"deploy:" + env, "deploy"}, others...) {
-		steps := f.steps(name, tool)
+		steps := stepsOf(f, name, tool)
 		if end := slices.IndexFunc(steps, func(s step) bool { return s.kind == publishes }); end >= 0 {
 			return steps[:end]
 		}
@@ -176,8 +178,8 @@ func (f packageJSON) releaseSteps(env, tool string) []step {
 }
 
 // chosenEnv returns the environment of Wrangler's file that a script selects, or "".
-func (f packageJSON) chosenEnv(script string) string {
-	m := envChoice.FindStringSubmatch(f.withScripts("npm run " + script))
+func chosenEnv(f npm.Package, script string) string {
+	m := envChoice.FindStringSubmatch(f.WithScripts("npm run " + script))
 	if m == nil {
 		return ""
 	}
@@ -186,13 +188,13 @@ func (f packageJSON) chosenEnv(script string) string {
 
 // workerBuild returns the steps that come before a Worker is published. usual means that the build script, if
 // there is one, does all that they build, and is safe to run.
-func (f packageJSON) workerBuild(env, tool string) (steps []step, usual bool) {
-	steps = f.releaseSteps(env, tool)
+func workerBuild(f npm.Package, env, tool string) (steps []step, usual bool) {
+	steps = releaseSteps(f, env, tool)
 	for i, s := range steps { // the function's env selects the environment, for the build and for Wrangler alike
 		steps[i].text = envPrefix.ReplaceAllString(s.text, "$1")
 	}
-	adapted := strings.Contains(f.withScripts("npm run build"), openNext)
-	if textsOf(steps, builds) == nil && f.uses("@opennextjs/cloudflare") && !adapted {
+	adapted := strings.Contains(f.WithScripts("npm run build"), openNext)
+	if textsOf(steps, builds) == nil && f.Uses("@opennextjs/cloudflare") && !adapted {
 		steps = append(steps, step{openNext + " build", builds}) // the owner has this command in Cloudflare's dashboard
 	}
 	isScript := func(text string) bool {
@@ -200,7 +202,7 @@ func (f packageJSON) workerBuild(env, tool string) (steps []step, usual bool) {
 		plain := m != nil && m[2] == "" && !strings.Contains(text, "=")
 		return text == f.Scripts["build"] || plain && m[1] == "build"
 	}
-	script := f.steps("build", tool)
+	script := stepsOf(f, "build", tool)
 	commands := textsOf(steps, builds, unknown)
 	usual = highestKind(script) <= builds && len(slices.DeleteFunc(slices.Clone(commands), isScript)) == 0
 	// On Cloudflare, the build script may run before a deploy script that builds nothing.

@@ -13,6 +13,7 @@ import (
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 	"github.com/covey-dev/covey/plugins/sdk/node"
 	"github.com/covey-dev/covey/plugins/sdk/python"
+	"github.com/covey-dev/covey/project"
 )
 
 // SDKDir is where a project keeps its copy of the SDK. It is never packaged.
@@ -47,7 +48,7 @@ require (
 func WriteSDK(dir, lang string) error {
 	parts := sdkParts(lang)
 	if parts == nil {
-		return inputf("there is no SDK for %q; choose go, python or nodejs", lang)
+		return project.Inputf("there is no SDK for %q; choose go, python or nodejs", lang)
 	}
 	if err := filetree.Remove(dir); err != nil {
 		return err

@@ -7,7 +7,6 @@ import (
 	"debug/elf"
 	"errors"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -15,6 +14,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/covey-dev/covey/project"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -30,23 +30,6 @@ var (
 	amd64 = native(elf.EM_X86_64)
 	arm64 = native(elf.EM_AARCH64)
 )
-
-// tree writes files. A trailing '*' in a name marks an executable.
-func tree(t *testing.T, files map[string]string) string {
-	t.Helper()
-	dir := t.TempDir()
-	for name, content := range files {
-		mode := fs.FileMode(0o644)
-		if program, ok := strings.CutSuffix(name, "*"); ok {
-			name, mode = program, 0o755
-		}
-		path := filepath.Join(dir, name)
-		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(content), mode)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return dir
-}
 
 // flags stand in for the command line, which overrides the manifest.
 type flags struct {
@@ -138,9 +121,9 @@ func TestDetectsRuntimeHandlerAndPlatform(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			code, err := loadAndMake(t, filepath.Join(tree(t, tc.files), tc.file), tc.opts)
+			code, err := loadAndMake(t, filepath.Join(testenv.Tree(t, tc.files), tc.file), tc.opts)
 			if tc.err != "" {
-				if _, ok := errors.AsType[*InputError](err); !ok || !strings.Contains(err.Error(), tc.err) {
+				if _, ok := errors.AsType[*project.InputError](err); !ok || !strings.Contains(err.Error(), tc.err) {
 					t.Errorf("got %v, want %q", err, tc.err)
 				}
 				return
@@ -161,7 +144,7 @@ func TestDetectsRuntimeHandlerAndPlatform(t *testing.T) {
 
 func TestManifestAndFlags(t *testing.T) {
 	t.Parallel()
-	dir := tree(t, map[string]string{
+	dir := testenv.Tree(t, map[string]string{
 		"covey.yaml":      "name: f\nruntime: python\nhandler: src/app.run\nexclude: secret.txt\n",
 		"src/app.js":      "",
 		"secret.txt":      "",
@@ -181,7 +164,7 @@ func TestManifestAndFlags(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = loadAndMake(t, dir, flags{})
-	if _, ok := errors.AsType[*InputError](err); !ok || !strings.Contains(err.Error(), `covey.yaml:1:1: unknown key "nmae"`) {
+	if _, ok := errors.AsType[*project.InputError](err); !ok || !strings.Contains(err.Error(), `covey.yaml:1:1: unknown key "nmae"`) {
 		t.Errorf("invalid manifest: %v", err)
 	}
 }
@@ -203,7 +186,7 @@ func listZip(t *testing.T, path string) []string {
 
 func TestBuildOutputIsDeployed(t *testing.T) {
 	t.Parallel()
-	dir := tree(t, map[string]string{
+	dir := testenv.Tree(t, map[string]string{
 		"covey.yaml": "build: mkdir -p out && cp src.txt out/app.wasm && echo built\ncode: out/app.wasm\n", "src.txt": "\x00asm",
 	})
 	s, err := loadOne(dir)
@@ -220,7 +203,7 @@ func TestBuildOutputIsDeployed(t *testing.T) {
 	}
 	s.Manifest.Build = "exit 3"
 	_, err = s.Make(t.Context(), Options{Dir: t.TempDir(), Output: io.Discard})
-	if _, input := errors.AsType[*InputError](err); err == nil || input || !strings.Contains(err.Error(), "exit status 3") {
+	if _, input := errors.AsType[*project.InputError](err); err == nil || input || !strings.Contains(err.Error(), "exit status 3") {
 		t.Errorf("a build that fails: %v", err)
 	}
 }
@@ -241,7 +224,7 @@ func TestZipIsUsedUnchanged(t *testing.T) {
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
-	dir := tree(t, map[string]string{"f.zip": b.String(), "bad.zip": "no zip"})
+	dir := testenv.Tree(t, map[string]string{"f.zip": b.String(), "bad.zip": "no zip"})
 	code, err := loadAndMake(t, filepath.Join(dir, "f.zip"), flags{})
 	if err != nil {
 		t.Fatal(err)
@@ -253,7 +236,7 @@ func TestZipIsUsedUnchanged(t *testing.T) {
 		t.Error("a zip was accepted for the go runtime")
 	}
 	_, err = loadAndMake(t, filepath.Join(dir, "bad.zip"), flags{})
-	if _, ok := errors.AsType[*InputError](err); !ok || !strings.Contains(err.Error(), "not a zip") {
+	if _, ok := errors.AsType[*project.InputError](err); !ok || !strings.Contains(err.Error(), "not a zip") {
 		t.Errorf("invalid zip: %v", err)
 	}
 }
@@ -270,7 +253,7 @@ func TestJarLosesItsDuplicateEntries(t *testing.T) {
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
-	code, err := loadAndMake(t, tree(t, map[string]string{"f.jar": jar.String()})+"/f.jar", flags{Handler: "a.B"})
+	code, err := loadAndMake(t, testenv.Tree(t, map[string]string{"f.jar": jar.String()})+"/f.jar", flags{Handler: "a.B"})
 	if err != nil || code.Runtime != "lambda" {
 		t.Fatalf("%+v, %v", code, err)
 	}
@@ -283,7 +266,7 @@ func TestJarLosesItsDuplicateEntries(t *testing.T) {
 func TestIntegrationGoSourceAndPrebuiltBinaries(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	dir := tree(t, map[string]string{
+	dir := testenv.Tree(t, map[string]string{
 		"go.mod": "module example.com/f\n\ngo 1.26\n", "main.go": "package main\n\nfunc main() {}\n", "main_test.go": "package main\n",
 		"data/link": "",
 	})
@@ -318,7 +301,7 @@ func TestIntegrationGoSourceAndPrebuiltBinaries(t *testing.T) {
 
 func TestSizeLimitIsCheckedBeforePacking(t *testing.T) {
 	t.Parallel()
-	dir := tree(t, map[string]string{"main.py": ""})
+	dir := testenv.Tree(t, map[string]string{"main.py": ""})
 	big, err := os.Create(filepath.Join(dir, "model.bin"))
 	if err != nil {
 		t.Fatal(err)
@@ -327,7 +310,7 @@ func TestSizeLimitIsCheckedBeforePacking(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = loadAndMake(t, dir, flags{})
-	if _, ok := errors.AsType[*InputError](err); !ok || !strings.Contains(err.Error(), "model.bin has 17 GiB") || !strings.Contains(err.Error(), ".coveyignore") {
+	if _, ok := errors.AsType[*project.InputError](err); !ok || !strings.Contains(err.Error(), "model.bin has 17 GiB") || !strings.Contains(err.Error(), ".coveyignore") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -364,7 +347,7 @@ func TestABuiltFileGetsTheManifestOfItsProject(t *testing.T) {
 		{"whole app", "functions: {shop: other}", "target/a.jar", " "},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			t.Chdir(tree(t, map[string]string{
+			t.Chdir(testenv.Tree(t, map[string]string{
 				"shop/covey.yaml": c.manifest, "shop/target/a.jar": "", "shop/target/server*": "", "shop/tools/clean.py": "",
 				"shop/tools/clean*": "#!/bin/sh\n", "shop/other/covey.yaml": "memory: 1GiB", "shop/other/b.jar": "", "c.jar": "",
 			}) + "/shop")

@@ -4,6 +4,9 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/covey-dev/covey/project"
+	"github.com/covey-dev/covey/project/npm"
+	"github.com/covey-dev/covey/project/tool"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -18,11 +21,11 @@ func TestIntegrationBuildGetsTheFunctionsVariables(t *testing.T) {
 	} {
 		t.Run(program, func(t *testing.T) {
 			testenv.Program(t, program)
-			dir := tree(t, files)
+			dir := testenv.Tree(t, files)
 			if _, err := loadAndMake(t, dir, flags{}); err != nil {
 				t.Fatal(err)
 			}
-			if page, err := readText(dir, "dist/index.html"); page != "production\n" {
+			if page, err := project.ReadText(dir, "dist/index.html"); page != "production\n" {
 				t.Errorf("the page says %q, %v", page, err)
 			}
 		})
@@ -31,11 +34,15 @@ func TestIntegrationBuildGetsTheFunctionsVariables(t *testing.T) {
 
 func TestInstallationDependsOnTheVariablesThatItMayRead(t *testing.T) {
 	t.Parallel()
-	ctx := withVariables(t.Context(), map[string]string{"API": "a", "PIP_INDEX_URL": "b"})
+	ctx := tool.WithVariables(t.Context(), map[string]string{"API": "a", "PIP_INDEX_URL": "b"})
 	if got := installVariables(ctx, new(pythonProject)); !slices.Equal(got, []string{"PIP_INDEX_URL=b"}) {
 		t.Errorf("without scripts: %q", got)
 	}
-	if got := installVariables(ctx, &nodeProject{scripted: true}); !slices.Contains(got, "API=a") {
+	scripted, err := npm.Find(testenv.Tree(t, map[string]string{"package.json": `{"scripts": {"postinstall": "make"}}`}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := installVariables(ctx, scripted); !slices.Contains(got, "API=a") {
 		t.Errorf("with scripts: %q", got)
 	}
 }

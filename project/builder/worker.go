@@ -24,7 +24,10 @@ import (
 	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/internal/shellword"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/project"
 	"github.com/covey-dev/covey/project/manifest"
+	"github.com/covey-dev/covey/project/npm"
+	"github.com/covey-dev/covey/project/tool"
 )
 
 // This file packages a Wrangler project.
@@ -46,7 +49,7 @@ func (s *Source) workerNameIn(env string) string {
 	if s.Path != s.Dir || s.Path == "" {
 		return ""
 	}
-	file := (&project{dir: s.Dir}).find(wrangler.Files)
+	file := (&folder{dir: s.Dir}).find(wrangler.Files)
 	if file == "" {
 		return ""
 	}
@@ -62,7 +65,7 @@ func (s *Source) workerNameIn(env string) string {
 	case state.CheckFunctionName(state.FunctionName(name)) == nil:
 		return name
 	case env != "": // it must not replace the top level
-		return filepath.Base(realPath(s.Dir)) + "-" + env
+		return filepath.Base(project.RealPath(s.Dir)) + "-" + env
 	}
 	return ""
 }
@@ -80,7 +83,7 @@ func (s *Source) CheckWorkerName() error {
 		worker = &Source{Path: dir, Dir: dir}
 	}
 	if name := cmp.Or(worker.workerNameIn(env), s.WorkerName()); name != "" && name != s.Manifest.Name {
-		return inputf("%s=%s in the shell selects the Worker %s, but this deploy would replace %s; unset it, or confirm it in %s with `env: {%[1]s: %[2]s}`",
+		return project.Inputf("%s=%s in the shell selects the Worker %s, but this deploy would replace %s; unset it, or confirm it in %s with `env: {%[1]s: %[2]s}`",
 			wrangler.EnvVariable, env, name, cmp.Or(s.Manifest.Name, "another function"), manifest.FileName)
 	}
 	return nil
@@ -95,28 +98,28 @@ func (s *Source) workerEnv() string {
 }
 
 // useWorker chooses Cloudflare's engine.
-func (p *project) useWorker(file string) error {
+func (p *folder) useWorker(file string) error {
 	c, err := wrangler.Read(filepath.Join(p.dir, file), p.source.workerEnv())
 	if err != nil {
-		return &InputError{err}
+		return &project.InputError{Err: err}
 	}
 	pages := c.Get("pages_build_output_dir").Str
-	usual := p.npm.chosenEnv("deploy")
+	usual := chosenEnv(p.npm, "deploy")
 	undecided := c.Env == "" && !p.m.HasEnv(wrangler.EnvVariable)
 	switch {
-	case pages != "" && (p.find("functions") != "" || exists(filepath.Join(c.Path(pages), "_worker.js"))):
-		return inputf("%s describes Cloudflare Pages with Functions; make it a Worker with assets, as Cloudflare's guide to migrating from Pages says", file)
+	case pages != "" && (p.find("functions") != "" || project.Exists(filepath.Join(c.Path(pages), "_worker.js"))):
+		return project.Inputf("%s describes Cloudflare Pages with Functions; make it a Worker with assets, as Cloudflare's guide to migrating from Pages says", file)
 	case pages != "":
 		return propose(p.dir, file+" for Pages", staticSite("it has no code"), wire.ProposedSetting{Name: "code", Value: pages, Reason: "these are its files"})
 	case filepath.Ext(c.Get("main").Str) == ".py":
-		return inputf("%s describes a Python Worker, which only Cloudflare runs; call your code from a handler(event, context), and set runtime: python", file)
+		return project.Inputf("%s describes a Python Worker, which only Cloudflare runs; call your code from a handler(event, context), and set runtime: python", file)
 	case undecided && slices.Contains(c.Envs, usual):
 		return &Proposal{
-			Cause:    inputf("%s has the environments %q, and nothing selects one", file, c.Envs),
+			Cause:    project.Inputf("%s has the environments %q, and nothing selects one", file, c.Envs),
 			Settings: []wire.ProposedSetting{{Name: "env." + wrangler.EnvVariable, Value: usual, Reason: `the project's deploy script uses it; "" selects the top level`}},
 		}
 	case undecided && len(c.Envs) > 0:
-		sayf(p.Output, "note: using the top level of %s; for one of %q, set env.%s", file, c.Envs, wrangler.EnvVariable)
+		project.Sayf(p.Output, "note: using the top level of %s; for one of %q, set env.%s", file, c.Envs, wrangler.EnvVariable)
 	}
 	p.m.Runtime = runtimeinfo.Workerd
 	p.because = file + " describes a Worker"
@@ -127,7 +130,7 @@ func (p *project) useWorker(file string) error {
 // workerFiles returns the Wrangler files of the function, given the first.
 func (s *Source) workerFiles(first string) (all []string) {
 	for _, file := range append([]string{first}, s.Manifest.Workers...) {
-		all = append(all, resolve(realPath(s.Dir), file))
+		all = append(all, project.Resolve(project.RealPath(s.Dir), file))
 	}
 	return all
 }
@@ -141,29 +144,29 @@ func (s *Source) proposeBuild(opts Options) error {
 	var unusual string
 	for _, file := range s.workerFiles(s.wranglerFile) {
 		dir := filepath.Dir(file)
-		npm, err := readPackageJSON(dir)
+		pkg, err := npm.ReadPackage(dir)
 		if err != nil {
 			return err
-		} else if len(npm.Scripts) == 0 {
+		} else if len(pkg.Scripts) == 0 {
 			continue
 		}
-		p, err := findNodeProject(dir)
+		p, err := npm.Find(dir)
 		if err != nil {
 			return err
 		}
-		steps, usual := npm.workerBuild(s.workerEnv(), p.tool)
+		steps, usual := workerBuild(pkg, s.workerEnv(), p.Tool())
 		if !usual {
 			unusual = dir
 		}
 		for _, text := range textsOf(steps, remote) {
 			if !strings.Contains(text, "d1 migrations apply") { // the deploy does that
-				sayf(opts.Output, "note: Covey does not run `%s` of package.json, which acts outside this machine", text)
+				project.Sayf(opts.Output, "note: Covey does not run `%s` of package.json, which acts outside this machine", text)
 			}
 		}
 		doubtful = append(doubtful, textsOf(steps, unknown)...)
 		commands := textsOf(steps, builds, unknown)
-		command := asScript(commands, p.tool)
-		if folder, _ := filepath.Rel(realPath(s.Dir), dir); folder != "." { // both are absolute
+		command := asScript(commands, p.Tool())
+		if folder, _ := filepath.Rel(project.RealPath(s.Dir), dir); folder != "." { // both are absolute
 			command = fmt.Sprintf("(cd %s && %s)", shellword.Quote(folder), command)
 		}
 		if len(commands) > 0 && !slices.Contains(all, command) {
@@ -174,7 +177,7 @@ func (s *Source) proposeBuild(opts Options) error {
 		return nil
 	}
 	proposal := &Proposal{
-		Cause: inputf("%s releases the Worker with a script that also publishes it, so Covey needs a build command", filepath.Join(unusual, "package.json")),
+		Cause: project.Inputf("%s releases the Worker with a script that also publishes it, so Covey needs a build command", filepath.Join(unusual, "package.json")),
 		Settings: []wire.ProposedSetting{{
 			Name: "build", Value: cmp.Or(strings.Join(all, " && "), "true"), Reason: "the project's scripts do this before they publish",
 		}},
@@ -192,8 +195,8 @@ func (s *Source) installForWorkers(ctx context.Context, opts Options) error {
 	if m.Build == "" || m.NoInstall || !mayBeWorker {
 		return nil
 	}
-	dir := resolve(realPath(s.Dir), filepath.FromSlash(m.Code))
-	first := (&project{dir: dir}).find(wrangler.Files)
+	dir := project.Resolve(project.RealPath(s.Dir), filepath.FromSlash(m.Code))
+	first := (&folder{dir: dir}).find(wrangler.Files)
 	if first == "" {
 		return nil
 	}
@@ -206,23 +209,23 @@ func (s *Source) installForWorkers(ctx context.Context, opts Options) error {
 }
 
 // installWorker installs the packages of the project in dir, unless they are there. It returns its package.json.
-func (s *Source) installWorker(ctx context.Context, dir string, opts Options) (packageJSON, error) {
-	opts.willWrite()
-	npm, err := readPackageJSON(dir)
-	if err != nil || npm.text == "" || s.Manifest.NoInstall {
-		return npm, err
+func (s *Source) installWorker(ctx context.Context, dir string, opts Options) (npm.Package, error) {
+	opts.WillWrite()
+	pkg, err := npm.ReadPackage(dir)
+	if err != nil || !pkg.Exists() || s.Manifest.NoInstall {
+		return pkg, err
 	}
-	p, err := findNodeProject(dir)
+	p, err := npm.Find(dir)
 	if err != nil {
-		return npm, err
+		return pkg, err
 	}
-	return npm, p.installForBuild(ctx, npm, opts)
+	return pkg, p.InstallForBuild(ctx, pkg, opts.Output)
 }
 
 // worker builds the Workers, and packages what the runtime needs of them. started is when the deploy began to build.
 func (s *Source) worker(ctx context.Context, started time.Time, opts Options) (*Code, error) {
 	if s.wranglerFile == "" {
-		return nil, inputf("the runtime workerd needs a folder with one of the files %s, and no command", wrangler.Files)
+		return nil, project.Inputf("the runtime workerd needs a folder with one of the files %s, and no command", wrangler.Files)
 	}
 	engine, _ := language.Parse(language.Workerd + "1") // it is in the table
 	want := requirement{Runtime: engine}
@@ -232,7 +235,7 @@ func (s *Source) worker(ctx context.Context, started time.Time, opts Options) (*
 	chosen := want.installed(opts)
 	i := slices.IndexFunc(opts.Runtimes, func(r wire.Runtime) bool { return r.Name == chosen.base })
 	if want.Name != language.Workerd {
-		return nil, inputf("a Worker cannot run on %s; remove base", s.Manifest.Base)
+		return nil, project.Inputf("a Worker cannot run on %s; remove base", s.Manifest.Base)
 	} else if i < 0 {
 		return nil, &MissingRuntimeError{Name: want.String(), Reason: "a Worker needs Cloudflare's engine, and the cluster has none"}
 	}
@@ -247,11 +250,11 @@ func (s *Source) worker(ctx context.Context, started time.Time, opts Options) (*
 	}
 	out, err := wrangler.Translate(in)
 	if err != nil {
-		return nil, &InputError{err}
+		return nil, &project.InputError{Err: err}
 	}
-	sayf(opts.Output, "runtime workerd%s", chosen.text)
+	project.Sayf(opts.Output, "runtime workerd%s", chosen.text)
 	for _, warning := range out.Warnings {
-		sayf(opts.Output, "warning: %s", warning)
+		project.Sayf(opts.Output, "warning: %s", warning)
 	}
 	s.mentionSecrets(out.Implied, opts)
 	code := &Code{Runtime: runtimeinfo.Workerd, Implied: out.Implied, Plan: out.Plan, Artifacts: []Artifact{{Path: filepath.Join(opts.Dir, "worker.zip")}}}
@@ -265,21 +268,21 @@ func (s *Source) worker(ctx context.Context, started time.Time, opts Options) (*
 // buildWorkers installs a project's packages, runs its build script, and bundles the Workers that come of its file.
 func (s *Source) buildWorkers(ctx context.Context, file string, started time.Time, opts Options) (all []wrangler.Worker, _ error) {
 	dir := filepath.Dir(file)
-	npm, err := s.installWorker(ctx, dir, opts)
+	pkg, err := s.installWorker(ctx, dir, opts)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.runBuildScript(ctx, dir, npm, opts); err != nil {
+	if err := s.runBuildScript(ctx, dir, pkg, opts); err != nil {
 		return nil, err
 	}
 	configs, err := wrangler.ReadBuilt(file, s.workerEnv())
 	if err != nil {
-		return nil, &InputError{err}
+		return nil, &project.InputError{Err: err}
 	}
 	if err := s.checkBuiltEnv(configs[0]); err != nil {
 		return nil, err
 	}
-	hasBuild := s.Manifest.Build != "" || npm.Scripts["build"] != "" && !s.Manifest.NoInstall
+	hasBuild := s.Manifest.Build != "" || pkg.Scripts["build"] != "" && !s.Manifest.NoInstall
 	for _, c := range configs {
 		w := wrangler.Worker{Config: c}
 		var imports []string
@@ -291,7 +294,7 @@ func (s *Source) buildWorkers(ctx context.Context, file string, started time.Tim
 			}
 			w.Form = bytes.NewReader(form)
 		} else if !c.Get("assets.directory").Exists() {
-			return nil, inputf("%s has neither main nor assets.directory", c.File)
+			return nil, project.Inputf("%s has neither main nor assets.directory", c.File)
 		}
 		// Wrangler has run the file's own build command by now.
 		built := hasBuild || c.Get("build.command").Exists()
@@ -310,10 +313,10 @@ func (s *Source) checkBuiltEnv(c *wrangler.Config) error {
 		return nil
 	}
 	if s.workerEnv() != "" || s.Manifest.HasEnv(wrangler.EnvVariable) {
-		return inputf("%s was built for the environment %s, but %s selects %q; let the build use that variable", c.File, built, wrangler.EnvVariable, s.workerEnv())
+		return project.Inputf("%s was built for the environment %s, but %s selects %q; let the build use that variable", c.File, built, wrangler.EnvVariable, s.workerEnv())
 	}
 	return &Proposal{
-		Cause:    inputf("%s was built for the environment %s, which this deploy does not select", c.File, built),
+		Cause:    project.Inputf("%s was built for the environment %s, which this deploy does not select", c.File, built),
 		Settings: []wire.ProposedSetting{{Name: "env." + wrangler.EnvVariable, Value: built, Reason: "the project's build uses it"}},
 	}
 }
@@ -321,21 +324,21 @@ func (s *Source) checkBuiltEnv(c *wrangler.Config) error {
 // bundleWorker returns the form that Wrangler would upload, and the paths of the files that it has bundled.
 // A dry run needs neither an account nor a network.
 func bundleWorker(ctx context.Context, dir string, c *wrangler.Config, opts Options) (_ []byte, imports []string, _ error) {
-	own := findPackage(dir, "wrangler")
-	installed, _ := readPackageJSON(cmp.Or(own, opts.Dir)) // without a version it does not fit
+	own := npm.FindPackage(dir, "wrangler")
+	installed, _ := npm.ReadPackage(cmp.Or(own, opts.Dir)) // without a version it does not fit
 	command := []string{"node", filepath.Join(own, "bin", "wrangler.js")}
 	version := cmp.Or(installed.Version, "0.0.0")
 	spare := semver.NPM.Compare(version, oldestWrangler) < 0
 	if spare {
-		sayf(opts.Output, "note: the project has no Wrangler %s or newer, so npx fetches %s", oldestWrangler, spareWrangler)
+		project.Sayf(opts.Output, "note: the project has no Wrangler %s or newer, so npx fetches %s", oldestWrangler, spareWrangler)
 		command = []string{"npx", "--yes", "--prefix", opts.Dir, spareWrangler}
 	}
-	if err := needTool(command[0], "Wrangler"); err != nil {
+	if err := tool.Need(command[0], "Wrangler"); err != nil {
 		return nil, nil, err
 	}
 	form := filepath.Join(opts.Dir, "worker.form")
 	defer os.Remove(form)
-	cmd := tool(ctx, dir, append(command, "deploy", "--dry-run", "--config", c.File, "--outfile", form)...)
+	cmd := tool.Command(ctx, dir, append(command, "deploy", "--dry-run", "--config", c.File, "--outfile", form)...)
 	if c.Env != "" {
 		cmd.Args = append(cmd.Args, "--env", c.Env)
 	}
@@ -346,9 +349,9 @@ func bundleWorker(ctx context.Context, dir string, c *wrangler.Config, opts Opti
 	}
 	cmd.Env = slices.DeleteFunc(cmd.Env, func(v string) bool { return strings.HasPrefix(v, wrangler.EnvVariable+"=") })
 	cmd.Env = append(cmd.Env, "WRANGLER_SEND_METRICS=false", "WRANGLER_HIDE_BANNER=true")
-	sayf(opts.Output, "bundling %s with Wrangler", cmp.Or(c.Get("name").Str, c.File))
+	project.Sayf(opts.Output, "bundling %s with Wrangler", cmp.Or(c.Get("name").Str, c.File))
 	if said, err := cmd.CombinedOutput(); err != nil {
-		if main := c.Get("main").Str; !exists(c.Path(main)) && !c.Get("build.command").Exists() {
+		if main := c.Get("main").Str; !project.Exists(c.Path(main)) && !c.Get("build.command").Exists() {
 			err = fmt.Errorf("%w; if a command makes %s, set it as build in %s", err, main, manifest.FileName)
 		}
 		return nil, nil, fmt.Errorf("wrangler: %w\n%s", err, bytes.TrimSpace(regexp.MustCompile("\x1b\\[[0-9;]*m").ReplaceAll(said, nil)))
@@ -366,7 +369,7 @@ func (s *Source) mentionSecrets(implied *manifest.Implied, opts Options) {
 	complete := manifest.Manifest{FunctionSpec: s.Manifest.Complete(implied)}
 	var names []string
 	for _, file := range []string{".dev.vars", ".dev.vars.example"} {
-		text, _ := readText(filepath.Dir(s.wranglerFile), file) // it only gives a hint
+		text, _ := project.ReadText(filepath.Dir(s.wranglerFile), file) // it only gives a hint
 		for _, m := range regexp.MustCompile(`(?m)^(\w+) *=`).FindAllStringSubmatch(text, 100) {
 			if !complete.HasEnv(m[1]) && !slices.Contains(names, m[1]) {
 				names = append(names, m[1])
@@ -374,7 +377,7 @@ func (s *Source) mentionSecrets(implied *manifest.Implied, opts Options) {
 		}
 	}
 	if names != nil {
-		sayf(opts.Output, "note: .dev.vars is not deployed; if the Worker needs %s, use `covey secret set`, and list them under secrets in %s",
+		project.Sayf(opts.Output, "note: .dev.vars is not deployed; if the Worker needs %s, use `covey secret set`, and list them under secrets in %s",
 			strings.Join(names, ", "), manifest.FileName)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/clouds/cloudflare/wrangler"
+	"github.com/covey-dev/covey/project"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -19,7 +20,7 @@ import (
 func proposedBuild(t *testing.T, files map[string]string) string {
 	t.Helper()
 	files["wrangler.toml"] = "main = 'w.js'"
-	s, err := loadOne(tree(t, files))
+	s, err := loadOne(testenv.Tree(t, files))
 	if err == nil {
 		_, err = s.recognize(t.Context(), Options{Dir: t.TempDir(), Output: io.Discard})
 	}
@@ -101,11 +102,11 @@ func TestIntegrationAWorkersBuildCommandHasItsPackages(t *testing.T) {
 	testenv.Program(t, "/usr/bin/npm")
 	isolate(t, "/usr/bin")
 	t.Setenv("npm_config_offline", "true")
-	dir := tree(t, map[string]string{
+	dir := testenv.Tree(t, map[string]string{
 		"wrangler.toml": "main = 'w.js'", "covey.yaml": "build: npx -c adapter", "package.json": `{"devDependencies": {"adapter": "file:tool"}}`,
 		"tool/package.json": `{"name": "adapter", "version": "1.0.0", "bin": "run"}`, "tool/run*": "#!/bin/sh\ntouch w.js",
 	})
-	if got := packaged(t, dir); !exists(filepath.Join(dir, "w.js")) {
+	if got := packaged(t, dir); !project.Exists(filepath.Join(dir, "w.js")) {
 		t.Error(got)
 	}
 }
@@ -146,7 +147,7 @@ func TestOutputOfAnEarlierBuildIsRefused(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			all := files{"app/wrangler.toml": c.config, "app/src/index.ts": "", filepath.Join("app", c.output): "{}"}
 			maps.Copy(all, c.files)
-			root := realPath(tree(t, all))
+			root := project.RealPath(testenv.Tree(t, all))
 			dir := filepath.Join(root, "app")
 			hour := func(n int) time.Time { return time.Date(2020, 1, 1, n, 0, 0, 0, time.UTC) }
 			err := filepath.WalkDir(root, func(path string, _ os.DirEntry, _ error) error { return os.Chtimes(path, hour(1), hour(1)) })
@@ -179,7 +180,7 @@ func TestIntegrationOldOutputThatMainImportsIsRefused(t *testing.T) {
 	tools := testenv.Dependency(t, "wrangler")
 	t.Setenv("PATH", tools+"/bin:"+os.Getenv("PATH"))
 	t.Setenv("HOME", t.TempDir())
-	dir := realPath(tree(t, map[string]string{
+	dir := project.RealPath(testenv.Tree(t, map[string]string{
 		"wrangler.toml": "name = 'shop'\nmain = 'src/w.js'\ncompatibility_date = '2026-01-01'",
 		"src/w.js":      "export {default} from '../.open-next/w.js'", ".open-next/w.js": "export default {fetch() {}}",
 	}))
@@ -205,7 +206,7 @@ func TestEachEnvironmentHasWranglersName(t *testing.T) {
 		{"", "staging", "", "folder-staging"},
 	} {
 		t.Setenv(wrangler.EnvVariable, c.shell)
-		s, err := loadOne(tree(t, map[string]string{"folder/wrangler.toml": c.config, "folder/covey.yaml": c.settings}) + "/folder")
+		s, err := loadOne(testenv.Tree(t, map[string]string{"folder/wrangler.toml": c.config, "folder/covey.yaml": c.settings}) + "/folder")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -220,7 +221,7 @@ func TestShellCannotSendAnEnvironmentToAnotherName(t *testing.T) {
 	for settings, refused := range map[string]bool{
 		"name: shop": true, "name: shop-staging": false, "name: shop\nenv: {CLOUDFLARE_ENV: staging}": false,
 	} {
-		s, err := loadOne(tree(t, map[string]string{"wrangler.toml": "name = 'shop'\n[env.staging]", "covey.yaml": settings}))
+		s, err := loadOne(testenv.Tree(t, map[string]string{"wrangler.toml": "name = 'shop'\n[env.staging]", "covey.yaml": settings}))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -233,7 +234,7 @@ func TestShellCannotSendAnEnvironmentToAnotherName(t *testing.T) {
 func TestABuildForAnotherEnvironmentIsRefused(t *testing.T) {
 	t.Parallel()
 	for env, want := range map[string]string{"{A: b}": `CLOUDFLARE_ENV: "staging"`, "{CLOUDFLARE_ENV: live}": `selects "live"`, "{CLOUDFLARE_ENV: staging}": ""} {
-		dir := tree(t, map[string]string{"covey.yaml": "env: " + env, "built.json": `{"targetEnvironment": "staging"}`})
+		dir := testenv.Tree(t, map[string]string{"covey.yaml": "env: " + env, "built.json": `{"targetEnvironment": "staging"}`})
 		s, loadErr := loadOne(dir)
 		c, err := wrangler.Read(dir+"/built.json", "")
 		if err := errors.Join(loadErr, err); err != nil {

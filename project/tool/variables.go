@@ -1,4 +1,4 @@
-package builder
+package tool
 
 import (
 	"context"
@@ -14,9 +14,9 @@ const machineVariables = `(?i)^(PATH|HOME|TMPDIR|(LD|XDG|SSL_CERT)_.*|NODE_(OPTI
 
 type variablesKey struct{}
 
-// withVariables makes every tool that runs under the returned context get a function's env. The context
+// WithVariables makes every tool that runs under the returned context get a function's env. The context
 // carries it because each tool already needs one, so a new step cannot forget the variables.
-func withVariables(ctx context.Context, env map[string]string) context.Context {
+func WithVariables(ctx context.Context, env map[string]string) context.Context {
 	machine := regexp.MustCompile(machineVariables)
 	var variables []string
 	for _, name := range slices.Sorted(maps.Keys(env)) {
@@ -27,18 +27,8 @@ func withVariables(ctx context.Context, env map[string]string) context.Context {
 	return context.WithValue(ctx, variablesKey{}, variables)
 }
 
-// variablesOf returns the variables of the function that is being built, as sorted NAME=VALUE.
-func variablesOf(ctx context.Context) []string {
+// Variables returns the variables of the function that is being built, as sorted NAME=VALUE.
+func Variables(ctx context.Context) []string {
 	variables, _ := ctx.Value(variablesKey{}).([]string)
 	return slices.Clone(variables)
-}
-
-// installVariables returns those that belong in the cache's key for an installation. With all of them, each change
-// of a setting would install again, and upgrade the packages of a project without a lock file.
-func installVariables(ctx context.Context, project installer) []string {
-	if node, ok := project.(*nodeProject); ok && (node.scripted || len(node.allowed) > 0) {
-		return variablesOf(ctx) // a script may read any
-	}
-	ofTool := regexp.MustCompile(`(?i)^(PIP|UV|POETRY|PDM|PIPENV|P?NPM|YARN)_`)
-	return slices.DeleteFunc(variablesOf(ctx), func(v string) bool { return !ofTool.MatchString(v) })
 }

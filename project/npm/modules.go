@@ -1,4 +1,4 @@
-package builder
+package npm
 
 import (
 	"errors"
@@ -10,55 +10,26 @@ import (
 
 	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/internal/filetree"
+	"github.com/covey-dev/covey/project"
 )
 
 // This file reads what a tool has installed in the way that Node.js does, so it knows no lock file.
 
 const (
-	nodeModules = "node_modules"
+	// Modules is the folder of installed packages.
+	Modules = "node_modules"
 	// workspaceDir, within node_modules, holds the parts of a workspace that lie outside the package.
 	workspaceDir = ".workspace"
 )
 
-// stateFiles are what the tools write into node_modules about an installation.
-var stateFiles = []string{".package-lock.json", ".modules.yaml", ".yarn-state.yml", ".yarn-integrity"}
-
-func isWithin(dir, path string) bool {
-	name, err := filepath.Rel(dir, path)
-	return err == nil && filepath.IsLocal(name)
+// StateFiles returns the files that the tools write into node_modules about an installation.
+func StateFiles() []string {
+	return []string{".package-lock.json", ".modules.yaml", ".yarn-state.yml", ".yarn-integrity"}
 }
 
-// isInstalled reports whether a path leads through node_modules.
-func isInstalled(path string) bool {
-	return slices.Contains(strings.Split(filepath.ToSlash(path), "/"), nodeModules)
-}
-
-// copyProject copies a file, or a directory as far as a tool may read it.
-func copyProject(from, to string, exclude ...string) error {
-	if !exists(from + "/.") {
-		return copyFile(from, to, archive.File{})
-	}
-	return walkProject(from, exclude, func(f archive.File) error { return copyFile(from, to, f) })
-}
-
-// copyFile copies a file or a link from one directory to another.
-func copyFile(from, to string, f archive.File) error {
-	path := filepath.Join(to, f.Name)
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		return err
-	}
-	if f.Link != "" {
-		return os.Symlink(f.Link, path)
-	}
-	content, err := os.ReadFile(filepath.Join(from, f.Name))
-	if err != nil {
-		return err
-	}
-	mode := fs.FileMode(0o644)
-	if f.Exec {
-		mode = 0o755
-	}
-	return os.WriteFile(path, content, mode)
+// IsInstalled reports whether a path leads through node_modules.
+func IsInstalled(path string) bool {
+	return slices.Contains(strings.Split(filepath.ToSlash(path), "/"), Modules)
 }
 
 // closure returns the real directories of the packages that the one in dir can load by name, each
@@ -68,10 +39,10 @@ func closure(dir string, dev bool) (all []string) {
 	var visit func(dir string, dev bool)
 	visit = func(dir string, dev bool) {
 		seen[dir] = true
-		file, _ := readPackageJSON(dir) // it keeps the fields that it could read
+		file, _ := ReadPackage(dir) // it keeps the fields that it could read
 		for _, name := range file.names(dev) {
-			if found := findPackage(dir, name); found != "" && !seen[found] {
-				visit(found, dev && !isInstalled(found))
+			if found := FindPackage(dir, name); found != "" && !seen[found] {
+				visit(found, dev && !IsInstalled(found))
 			}
 		}
 		all = append(all, dir)
@@ -80,10 +51,10 @@ func closure(dir string, dev bool) (all []string) {
 	return all
 }
 
-// findPackage returns the real directory of the package that the one in dir loads by a name, or "".
-func findPackage(dir, name string) string {
+// FindPackage returns the real directory of the package that the one in dir loads by a name, or "".
+func FindPackage(dir, name string) string {
 	for at := dir; filepath.IsLocal(name) && name != "covey" && at != filepath.Dir(at); at = filepath.Dir(at) {
-		if found, err := filepath.EvalSymlinks(filepath.Join(at, nodeModules, name)); err == nil {
+		if found, err := filepath.EvalSymlinks(filepath.Join(at, Modules, name)); err == nil {
 			return found
 		}
 	}
@@ -105,12 +76,12 @@ func slots(modules string) (names []string) {
 func extract(work, root, dir, out string, dev bool) error {
 	shared := closure(root, dev)
 	needed := slices.Compact(slices.Sorted(slices.Values(append(closure(dir, dev), shared[:len(shared)-1]...))))
-	needed = slices.DeleteFunc(needed, func(path string) bool { return path == dir || !isWithin(work, path) })
+	needed = slices.DeleteFunc(needed, func(path string) bool { return path == dir || !project.IsWithin(work, path) })
 	if err := prune(work, needed); err != nil {
 		return err
 	}
-	own := filepath.Join(dir, nodeModules)
-	if !slices.ContainsFunc(needed, func(path string) bool { return !isWithin(own, path) }) {
+	own := filepath.Join(dir, Modules)
+	if !slices.ContainsFunc(needed, func(path string) bool { return !project.IsWithin(own, path) }) {
 		if err := os.MkdirAll(own, 0o755); err != nil {
 			return err
 		}
@@ -119,10 +90,10 @@ func extract(work, root, dir, out string, dev bool) error {
 	// Each package keeps its place relative to the others, and so finds the same dependencies.
 	inside := func(path string) string { return filepath.Join(workspaceDir, strings.TrimPrefix(path, work)) }
 	var errs []error
-	for at := dir; isWithin(work, at); at = filepath.Dir(at) { // the nearest one gets the name
-		for _, name := range slots(filepath.Join(at, nodeModules)) {
+	for at := dir; project.IsWithin(work, at); at = filepath.Dir(at) { // the nearest one gets the name
+		for _, name := range slots(filepath.Join(at, Modules)) {
 			link := filepath.Join(out, name)
-			target, _ := filepath.Rel(filepath.Dir(name), inside(filepath.Join(at, nodeModules, name))) // both are relative
+			target, _ := filepath.Rel(filepath.Dir(name), inside(filepath.Join(at, Modules, name))) // both are relative
 			err := os.MkdirAll(filepath.Dir(link), 0o755)
 			if err == nil {
 				err = os.Symlink(target, link)
@@ -132,18 +103,18 @@ func extract(work, root, dir, out string, dev bool) error {
 			}
 		}
 	}
-	moved := slices.DeleteFunc(slices.Clone(needed), func(path string) bool { return isInstalled(strings.TrimPrefix(path, work)) })
+	moved := slices.DeleteFunc(slices.Clone(needed), func(path string) bool { return IsInstalled(strings.TrimPrefix(path, work)) })
 	for _, path := range append(slices.Clone(moved), dir) {
 		if path != dir {
 			errs = append(errs, dropIgnored(path))
 		}
-		for at := path; isWithin(work, at); at = filepath.Dir(at) {
-			moved = append(moved, filepath.Join(at, nodeModules))
+		for at := path; project.IsWithin(work, at); at = filepath.Dir(at) {
+			moved = append(moved, filepath.Join(at, Modules))
 		}
 	}
 	slices.Sort(moved)
 	for _, path := range moved {
-		if to := filepath.Join(out, inside(path)); exists(path) { // or it has moved with its parent
+		if to := filepath.Join(out, inside(path)); project.Exists(path) { // or it has moved with its parent
 			err := os.MkdirAll(filepath.Dir(to), 0o755)
 			if err == nil {
 				err = os.Rename(path, to)
@@ -156,14 +127,14 @@ func extract(work, root, dir, out string, dev bool) error {
 
 // siblingSecrets returns the files that look like credentials in the local packages that extract has put into out.
 func siblingSecrets(out string) []string {
-	t := &target{files: os.DirFS(filepath.Join(out, workspaceDir))}
-	t.names, _ = archive.List(t.files, archive.Options{Exclude: []string{"!*", nodeModules}, Anywhere: true}) // there may be none
-	return t.secrets()
+	root := os.DirFS(filepath.Join(out, workspaceDir))
+	files, _ := archive.List(root, archive.Options{Exclude: []string{"!*", Modules}, Anywhere: true}) // there may be none
+	return project.Secrets(root, files)
 }
 
 // dropIgnored deletes the files that a local package would not deploy itself, such as an .npmrc with a token.
 func dropIgnored(dir string) error {
-	files, err := archive.List(os.DirFS(dir), archive.Options{Exclude: []string{nodeModules}, Anywhere: true})
+	files, err := archive.List(os.DirFS(dir), archive.Options{Exclude: []string{Modules}, Anywhere: true})
 	if err != nil {
 		return err
 	}
@@ -173,7 +144,7 @@ func dropIgnored(dir string) error {
 	}
 	return fs.WalkDir(os.DirFS(dir), ".", func(name string, d fs.DirEntry, err error) error {
 		switch {
-		case err != nil, keep[name], d.IsDir() && d.Name() != nodeModules:
+		case err != nil, keep[name], d.IsDir() && d.Name() != Modules:
 			return err
 		case d.IsDir():
 			return fs.SkipDir
@@ -191,7 +162,7 @@ func prune(work string, needed []string) error {
 	var commands []string
 	err := filepath.WalkDir(work, func(modules string, d fs.DirEntry, err error) error {
 		// A package may also ship a node_modules in one of its own folders.
-		isModules := err == nil && d.IsDir() && d.Name() == nodeModules
+		isModules := err == nil && d.IsDir() && d.Name() == Modules
 		if !isModules || isShipped(modules, work, keep) {
 			return err
 		}
@@ -211,7 +182,7 @@ func prune(work string, needed []string) error {
 		return err
 	}
 	for _, path := range commands {
-		if !exists(path) {
+		if !project.Exists(path) {
 			if err := os.Remove(path); err != nil {
 				return err
 			}
@@ -222,9 +193,9 @@ func prune(work string, needed []string) error {
 
 // isShipped reports whether a node_modules lies deeper in an installed package than at its top.
 func isShipped(modules, work string, packages map[string]bool) bool {
-	for at := filepath.Dir(modules); isWithin(work, at); at = filepath.Dir(at) {
+	for at := filepath.Dir(modules); project.IsWithin(work, at); at = filepath.Dir(at) {
 		if packages[at] {
-			return at != filepath.Dir(modules) && isInstalled(strings.TrimPrefix(at, work))
+			return at != filepath.Dir(modules) && IsInstalled(strings.TrimPrefix(at, work))
 		}
 	}
 	return false
