@@ -41,7 +41,7 @@ var table = []Traits{
 	},
 	{
 		Name: Azure, Host: "clouds/azure/host.Main", Native: true, Prepares: true, WebServer: true, HostsEvents: true, Sharing: Shared, SlowStart: true,
-		FunctionApp: true, BuildScript: true, Inspected: true, EventRecords: true,
+		BuildScript: true, Inspected: true, EventRecords: true,
 	},
 	{Name: Static, Code: Site},
 }

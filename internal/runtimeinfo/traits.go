@@ -43,8 +43,6 @@ type Traits struct {
 	ClientHeader string
 	// Wrangler means that the package is what Cloudflare's tool makes of a project.
 	Wrangler bool
-	// FunctionApp means that the package is a project of Azure Functions, whose handler names its language.
-	FunctionApp bool
 	// BuildScript means that the package is a project's folder after its npm script build has run.
 	BuildScript bool
 	// Inspected means that only the code knows its triggers, so a deploy first asks an instance to describe it.
