@@ -17,6 +17,10 @@ var (
 	// proposed. Deployed functions keep running.
 	ErrNoLeader = errdefs.New(errdefs.ErrNoLeader, "control plane has no leader")
 
+	// ErrOldFormat means that a data directory, a cluster or a joining machine has a format from before
+	// the first release. There is no migration, so create a new cluster.
+	ErrOldFormat = errdefs.New(errdefs.ErrConflict, "the data is from before the first release of Covey")
+
 	// ErrRemoved means that the node was removed from the cluster and its ID is
 	// barred. Wipe its data directory and join again.
 	ErrRemoved = errdefs.New(errdefs.ErrConflict, "node was removed from the cluster")

@@ -142,7 +142,7 @@ func joinRequest(cfg Config, token pki.JoinToken, key *ecdsa.PrivateKey, bound n
 		return nil, err
 	}
 	return &clusterpb.JoinRequest{
-		TokenId: string(token.ID), Secret: token.Secret, Csr: csr,
+		TokenId: string(token.ID), Secret: token.Secret, Csr: csr, Format: dirFormat,
 		Member: &clusterpb.Member{
 			Id: string(node), Name: cfg.Name, ApiAddress: cfg.APIAdvertise, PeerAddress: peer,
 			Os: cfg.Info.OS, Arch: cfg.Info.Arch, Cpus: uint32(cfg.Info.CPUs), MemoryBytes: cfg.Info.MemoryBytes,
@@ -209,6 +209,10 @@ func tryJoin(ctx context.Context, cfg Config, token pki.JoinToken, req *clusterp
 
 // completeJoin validates the response and writes the new member's data directory.
 func (d *dataDir) completeJoin(cfg Config, token pki.JoinToken, key *ecdsa.PrivateKey, req *clusterpb.JoinRequest, res *clusterpb.JoinResponse) error {
+	if res.GetFormat() < oldestFormat {
+		return fmt.Errorf("%w: the cluster runs such a build, whose data this one would misread; run `covey node delete %s` there, and install its build here",
+			ErrOldFormat, req.GetMember().GetName())
+	}
 	authority, err := pki.ParseAuthority(res.GetAuthority()...)
 	if err != nil {
 		return err

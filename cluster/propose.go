@@ -185,7 +185,7 @@ func (c *Cluster) proposeHere(ctx context.Context, command *clusterpb.Command) (
 		c.auditRefusal(ctx, command, refused)
 		return refused, nil
 	}
-	if refused, err := c.requireFeatures(ctx, c.View().FeaturesFor(command)); refused != nil || err != nil {
+	if refused, err := c.requireFeatures(ctx, feature.Used(command)); refused != nil || err != nil {
 		return refused, err
 	}
 	if op := command.GetRequireFeatures(); op != nil {

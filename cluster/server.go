@@ -9,6 +9,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/query"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/rpcerr"
 )
 
@@ -99,6 +100,9 @@ type joinServer struct {
 
 // Join implements clusterpb.JoinServiceServer.
 func (s *joinServer) Join(ctx context.Context, req *clusterpb.JoinRequest) (*clusterpb.JoinResponse, error) {
+	if req.GetFormat() < oldestFormat {
+		return nil, errdefs.New(errdefs.ErrConflict, "the joining machine runs a build from before the first release; install the cluster's build there")
+	}
 	sign := &clusterpb.SignRequest{Kind: &clusterpb.SignRequest_Join{Join: req}}
 	res, err := s.c.sign(ctx, sign)
 	if err != nil {
@@ -112,6 +116,7 @@ func (s *joinServer) Join(ctx context.Context, req *clusterpb.JoinRequest) (*clu
 		Members:     s.c.seedMembers(),
 		Epoch:       *s.c.epoch.Load(),
 		Ephemeral:   res.GetEphemeral(),
+		Format:      dirFormat,
 	}, nil
 }
 

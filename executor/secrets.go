@@ -39,7 +39,7 @@ type Holder struct {
 	// Failure is empty, or says why an instance with the new secrets has failed to start.
 	Failure string
 	// Untried means that the old secrets are out of use, but only because the node had no room to try the new
-	// ones first. Failure is then set too, so that an earlier build does not wait for the version.
+	// ones first.
 	Untried bool
 }
 
@@ -76,7 +76,7 @@ func (e *Executor) holders(selects func(*Spec) bool, revision uint64, act func(*
 		if p.holdsLocked(revision) {
 			all = append(all, Holder{Key: p.key, Failure: p.renewalFailureLocked(revision)})
 		} else if p.untriedLocked() {
-			all = append(all, Holder{Key: p.key, Failure: "the node had no room to try it", Untried: true})
+			all = append(all, Holder{Key: p.key, Untried: true})
 		}
 		p.mu.Unlock()
 	}

@@ -30,8 +30,10 @@ type JoinRequest struct {
 	TokenId string                 `protobuf:"bytes,1,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
 	Secret  string                 `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
 	// Certificate request in DER.
-	Csr           []byte  `protobuf:"bytes,3,opt,name=csr,proto3" json:"csr,omitempty"`
-	Member        *Member `protobuf:"bytes,4,opt,name=member,proto3" json:"member,omitempty"`
+	Csr    []byte  `protobuf:"bytes,3,opt,name=csr,proto3" json:"csr,omitempty"`
+	Member *Member `protobuf:"bytes,4,opt,name=member,proto3" json:"member,omitempty"`
+	// The format of the data directory that the machine would write.
+	Format        uint32 `protobuf:"varint,5,opt,name=format,proto3" json:"format,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -94,6 +96,13 @@ func (x *JoinRequest) GetMember() *Member {
 	return nil
 }
 
+func (x *JoinRequest) GetFormat() uint32 {
+	if x != nil {
+		return x.Format
+	}
+	return 0
+}
+
 // JoinResponse carries everything a new member needs.
 type JoinResponse struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -106,6 +115,8 @@ type JoinResponse struct {
 	Members []*Member `protobuf:"bytes,5,rep,name=members,proto3" json:"members,omitempty"`
 	// Identifies the log's history; see FollowRequest.
 	Epoch string `protobuf:"bytes,6,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// The format of the answering node's data directory.
+	Format uint32 `protobuf:"varint,7,opt,name=format,proto3" json:"format,omitempty"`
 	// See Member.ephemeral.
 	Ephemeral     bool `protobuf:"varint,450,opt,name=ephemeral,proto3" json:"ephemeral,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -182,6 +193,13 @@ func (x *JoinResponse) GetEpoch() string {
 		return x.Epoch
 	}
 	return ""
+}
+
+func (x *JoinResponse) GetFormat() uint32 {
+	if x != nil {
+		return x.Format
+	}
+	return 0
 }
 
 func (x *JoinResponse) GetEphemeral() bool {
@@ -1595,12 +1613,13 @@ var File_cluster_clusterpb_control_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_control_proto_rawDesc = "" +
 	"\n" +
-	"\x1fcluster/clusterpb/control.proto\x12\x10covey.cluster.v1\x1a\x1fcluster/clusterpb/command.proto\x1a\x1dcluster/clusterpb/model.proto\"\x84\x01\n" +
+	"\x1fcluster/clusterpb/control.proto\x12\x10covey.cluster.v1\x1a\x1fcluster/clusterpb/command.proto\x1a\x1dcluster/clusterpb/model.proto\"\x9c\x01\n" +
 	"\vJoinRequest\x12\x19\n" +
 	"\btoken_id\x18\x01 \x01(\tR\atokenId\x12\x16\n" +
 	"\x06secret\x18\x02 \x01(\tR\x06secret\x12\x10\n" +
 	"\x03csr\x18\x03 \x01(\fR\x03csr\x120\n" +
-	"\x06member\x18\x04 \x01(\v2\x18.covey.cluster.v1.MemberR\x06member\"\xf5\x01\n" +
+	"\x06member\x18\x04 \x01(\v2\x18.covey.cluster.v1.MemberR\x06member\x12\x16\n" +
+	"\x06format\x18\x05 \x01(\rR\x06format\"\x8d\x02\n" +
 	"\fJoinResponse\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\fR\vcertificate\x12\x1c\n" +
 	"\tauthority\x18\x02 \x03(\fR\tauthority\x12\x1d\n" +
@@ -1609,7 +1628,8 @@ const file_cluster_clusterpb_control_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\x04 \x01(\tR\tclusterId\x122\n" +
 	"\amembers\x18\x05 \x03(\v2\x18.covey.cluster.v1.MemberR\amembers\x12\x14\n" +
-	"\x05epoch\x18\x06 \x01(\tR\x05epoch\x12\x1d\n" +
+	"\x05epoch\x18\x06 \x01(\tR\x05epoch\x12\x16\n" +
+	"\x06format\x18\a \x01(\rR\x06format\x12\x1d\n" +
 	"\tephemeral\x18\xc2\x03 \x01(\bR\tephemeral\" \n" +
 	"\fRenewRequest\x12\x10\n" +
 	"\x03csr\x18\x01 \x01(\fR\x03csr\"\xbd\x01\n" +

@@ -416,7 +416,6 @@ type Trigger struct {
 	// Gets each failed event itself, which then does not stay among the trigger's dead letters.
 	DeadLetter *Destination `protobuf:"bytes,35,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
 	// Tables with the format "google": Firestore's event, "written", "created", "updated" or "deleted".
-	// They always have it, which keeps them from nodes that lack that format for tables.
 	Firestore string `protobuf:"bytes,36,opt,name=firestore,proto3" json:"firestore,omitempty"`
 	// Set by the state machine. Revision is the log index of the last change.
 	Revision      uint64 `protobuf:"varint,40,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -876,9 +875,7 @@ type Schedule struct {
 	// Skip a run while an earlier one is still in progress.
 	NoOverlap bool `protobuf:"varint,5,opt,name=no_overlap,json=noOverlap,proto3" json:"no_overlap,omitempty"`
 	// The function's payload. Empty sends a description of the run.
-	Input string `protobuf:"bytes,6,opt,name=input,proto3" json:"input,omitempty"`
-	// The expression begins with a field for seconds. That keeps it from nodes that cannot parse it.
-	Seconds       bool `protobuf:"varint,7,opt,name=seconds,proto3" json:"seconds,omitempty"`
+	Input         string `protobuf:"bytes,6,opt,name=input,proto3" json:"input,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -953,13 +950,6 @@ func (x *Schedule) GetInput() string {
 		return x.Input
 	}
 	return ""
-}
-
-func (x *Schedule) GetSeconds() bool {
-	if x != nil {
-		return x.Seconds
-	}
-	return false
 }
 
 // Route is an HTTP method and path of the app.
@@ -2259,7 +2249,7 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\x04from\"3\n" +
 	"\tSourceRef\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"\xc4\x01\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"\xaa\x01\n" +
 	"\bSchedule\x12\x1e\n" +
 	"\n" +
 	"expression\x18\x01 \x01(\tR\n" +
@@ -2269,8 +2259,7 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\amisfire\x18\x04 \x01(\tR\amisfire\x12\x1d\n" +
 	"\n" +
 	"no_overlap\x18\x05 \x01(\bR\tnoOverlap\x12\x14\n" +
-	"\x05input\x18\x06 \x01(\tR\x05input\x12\x18\n" +
-	"\aseconds\x18\a \x01(\bR\aseconds\"\xa8\x04\n" +
+	"\x05input\x18\x06 \x01(\tR\x05input\"\xa8\x04\n" +
 	"\x05Route\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x12\n" +

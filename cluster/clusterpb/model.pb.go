@@ -557,10 +557,8 @@ type Artifact struct {
 	Interpreter string `protobuf:"bytes,5,opt,name=interpreter,proto3" json:"interpreter,omitempty"`
 	// Set if the code is a container image.
 	Image *Image `protobuf:"bytes,170,opt,name=image,proto3" json:"image,omitempty"`
-	// Further archives that are unpacked together with the code, and change less often. A single one
-	// is in dependencies, which older nodes know too. Read both fields through state.Parts.
-	Dependencies *Blob   `protobuf:"bytes,290,opt,name=dependencies,proto3" json:"dependencies,omitempty"`
-	Parts        []*Blob `protobuf:"bytes,510,rep,name=parts,proto3" json:"parts,omitempty"`
+	// Further archives that are unpacked together with the code, and change less often.
+	Parts []*Blob `protobuf:"bytes,510,rep,name=parts,proto3" json:"parts,omitempty"`
 	// The disk space that the blob's files take, which counts toward the app's quota. 0 if it is no archive.
 	UnpackedSize  uint64 `protobuf:"varint,440,opt,name=unpacked_size,json=unpackedSize,proto3" json:"unpacked_size,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -635,13 +633,6 @@ func (x *Artifact) GetInterpreter() string {
 func (x *Artifact) GetImage() *Image {
 	if x != nil {
 		return x.Image
-	}
-	return nil
-}
-
-func (x *Artifact) GetDependencies() *Blob {
-	if x != nil {
-		return x.Dependencies
 	}
 	return nil
 }
@@ -3358,15 +3349,14 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\fNetworkRules\x12\x18\n" +
 	"\adefault\x18\x01 \x03(\tR\adefault\x12\x18\n" +
 	"\aceiling\x18\x02 \x03(\tR\aceiling\x12\x18\n" +
-	"\aprivate\x18\x03 \x03(\tR\aprivate\"\xbe\x02\n" +
+	"\aprivate\x18\x03 \x03(\tR\aprivate\"\x81\x02\n" +
 	"\bArtifact\x12\x0e\n" +
 	"\x02os\x18\x01 \x01(\tR\x02os\x12\x12\n" +
 	"\x04arch\x18\x02 \x01(\tR\x04arch\x12\x16\n" +
 	"\x06digest\x18\x03 \x01(\tR\x06digest\x12\x12\n" +
 	"\x04size\x18\x04 \x01(\x04R\x04size\x12 \n" +
 	"\vinterpreter\x18\x05 \x01(\tR\vinterpreter\x12.\n" +
-	"\x05image\x18\xaa\x01 \x01(\v2\x17.covey.cluster.v1.ImageR\x05image\x12;\n" +
-	"\fdependencies\x18\xa2\x02 \x01(\v2\x16.covey.cluster.v1.BlobR\fdependencies\x12-\n" +
+	"\x05image\x18\xaa\x01 \x01(\v2\x17.covey.cluster.v1.ImageR\x05image\x12-\n" +
 	"\x05parts\x18\xfe\x03 \x03(\v2\x16.covey.cluster.v1.BlobR\x05parts\x12$\n" +
 	"\runpacked_size\x18\xb8\x03 \x01(\x04R\funpackedSize\"U\n" +
 	"\x05Image\x12\x1c\n" +
@@ -3710,33 +3700,32 @@ var file_cluster_clusterpb_model_proto_depIdxs = []int32{
 	36, // 2: covey.cluster.v1.Member.labels:type_name -> covey.cluster.v1.Member.LabelsEntry
 	1,  // 3: covey.cluster.v1.Member.network:type_name -> covey.cluster.v1.NetworkMode
 	7,  // 4: covey.cluster.v1.Artifact.image:type_name -> covey.cluster.v1.Image
-	8,  // 5: covey.cluster.v1.Artifact.dependencies:type_name -> covey.cluster.v1.Blob
-	8,  // 6: covey.cluster.v1.Artifact.parts:type_name -> covey.cluster.v1.Blob
-	8,  // 7: covey.cluster.v1.Image.layers:type_name -> covey.cluster.v1.Blob
-	37, // 8: covey.cluster.v1.VersionConfig.labels:type_name -> covey.cluster.v1.VersionConfig.LabelsEntry
-	6,  // 9: covey.cluster.v1.VersionConfig.artifacts:type_name -> covey.cluster.v1.Artifact
-	12, // 10: covey.cluster.v1.VersionConfig.provisioned:type_name -> covey.cluster.v1.Provision
-	13, // 11: covey.cluster.v1.VersionConfig.rate:type_name -> covey.cluster.v1.Rate
-	38, // 12: covey.cluster.v1.VersionConfig.node_selector:type_name -> covey.cluster.v1.VersionConfig.NodeSelectorEntry
-	10, // 13: covey.cluster.v1.VersionConfig.permissions:type_name -> covey.cluster.v1.Permissions
-	9,  // 14: covey.cluster.v1.Version.config:type_name -> covey.cluster.v1.VersionConfig
-	14, // 15: covey.cluster.v1.Function.versions:type_name -> covey.cluster.v1.Version
-	15, // 16: covey.cluster.v1.Function.aliases:type_name -> covey.cluster.v1.Alias
-	39, // 17: covey.cluster.v1.Limits.advisories:type_name -> covey.cluster.v1.AdvisoryPolicy
-	5,  // 18: covey.cluster.v1.Limits.network:type_name -> covey.cluster.v1.NetworkRules
-	17, // 19: covey.cluster.v1.App.limits:type_name -> covey.cluster.v1.Limits
-	18, // 20: covey.cluster.v1.App.budget_status:type_name -> covey.cluster.v1.BudgetStatus
-	20, // 21: covey.cluster.v1.Assignment.version:type_name -> covey.cluster.v1.VersionRef
-	21, // 22: covey.cluster.v1.Assignment.shares:type_name -> covey.cluster.v1.NodeShare
-	24, // 23: covey.cluster.v1.Estimate.shares:type_name -> covey.cluster.v1.WarmShare
-	2,  // 24: covey.cluster.v1.Token.kind:type_name -> covey.cluster.v1.TokenKind
-	3,  // 25: covey.cluster.v1.Token.scopes:type_name -> covey.cluster.v1.Scope
-	28, // 26: covey.cluster.v1.Reservation.shares:type_name -> covey.cluster.v1.ReservedShare
-	27, // [27:27] is the sub-list for method output_type
-	27, // [27:27] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	8,  // 5: covey.cluster.v1.Artifact.parts:type_name -> covey.cluster.v1.Blob
+	8,  // 6: covey.cluster.v1.Image.layers:type_name -> covey.cluster.v1.Blob
+	37, // 7: covey.cluster.v1.VersionConfig.labels:type_name -> covey.cluster.v1.VersionConfig.LabelsEntry
+	6,  // 8: covey.cluster.v1.VersionConfig.artifacts:type_name -> covey.cluster.v1.Artifact
+	12, // 9: covey.cluster.v1.VersionConfig.provisioned:type_name -> covey.cluster.v1.Provision
+	13, // 10: covey.cluster.v1.VersionConfig.rate:type_name -> covey.cluster.v1.Rate
+	38, // 11: covey.cluster.v1.VersionConfig.node_selector:type_name -> covey.cluster.v1.VersionConfig.NodeSelectorEntry
+	10, // 12: covey.cluster.v1.VersionConfig.permissions:type_name -> covey.cluster.v1.Permissions
+	9,  // 13: covey.cluster.v1.Version.config:type_name -> covey.cluster.v1.VersionConfig
+	14, // 14: covey.cluster.v1.Function.versions:type_name -> covey.cluster.v1.Version
+	15, // 15: covey.cluster.v1.Function.aliases:type_name -> covey.cluster.v1.Alias
+	39, // 16: covey.cluster.v1.Limits.advisories:type_name -> covey.cluster.v1.AdvisoryPolicy
+	5,  // 17: covey.cluster.v1.Limits.network:type_name -> covey.cluster.v1.NetworkRules
+	17, // 18: covey.cluster.v1.App.limits:type_name -> covey.cluster.v1.Limits
+	18, // 19: covey.cluster.v1.App.budget_status:type_name -> covey.cluster.v1.BudgetStatus
+	20, // 20: covey.cluster.v1.Assignment.version:type_name -> covey.cluster.v1.VersionRef
+	21, // 21: covey.cluster.v1.Assignment.shares:type_name -> covey.cluster.v1.NodeShare
+	24, // 22: covey.cluster.v1.Estimate.shares:type_name -> covey.cluster.v1.WarmShare
+	2,  // 23: covey.cluster.v1.Token.kind:type_name -> covey.cluster.v1.TokenKind
+	3,  // 24: covey.cluster.v1.Token.scopes:type_name -> covey.cluster.v1.Scope
+	28, // 25: covey.cluster.v1.Reservation.shares:type_name -> covey.cluster.v1.ReservedShare
+	26, // [26:26] is the sub-list for method output_type
+	26, // [26:26] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_model_proto_init() }

@@ -14,7 +14,7 @@ import (
 const verifiedPerTimeout = 16 << 20
 
 // readMarker marks a heartbeat that only confirms a read. It travels in the field Leader, which
-// Raft no longer reads, so an earlier build takes it for an ordinary heartbeat.
+// Raft no longer reads.
 const readMarker = "read"
 
 // transport is a raft.NetworkTransport with custom heartbeat handling.

@@ -139,7 +139,7 @@ func (tx txn) checkDeploy(op *clusterpb.Deploy, cfg *clusterpb.VersionConfig, f 
 			float64(cfg.GetTimeoutMs())/1000, f.App, float64(limits.GetTimeoutMs())/1000)
 	case cfg.GetBase() != "" && tx.Runtime(cfg.GetBase()) == nil:
 		return invalid("the cluster has no runtime %s; an admin can add it with `covey runtime install %[1]s`", cfg.GetBase())
-	case op.GetMayWait() && tx.Unmatched(cfg):
+	case tx.Unmatched(cfg): // it waits for machines
 	case tx.members.Len() > 0 && !tx.runnable(cfg):
 		labels := ""
 		if len(cfg.GetNodeSelector()) > 0 {

@@ -435,9 +435,10 @@ func TestPlacementRequiresMatchingLabels(t *testing.T) {
 	affine := func(c *clusterpb.VersionConfig) { c.Affinity = true }
 	l := newHarness(t)
 	l.ok(member("n1"))
-	l.no(deploy("f", place), codeNoNode, "node selector")
 	l.ok(member("n1", labels)) // a node cannot label itself
-	l.no(deploy("f", place), codeNoNode, "node selector")
+	if cfg := deploy("f", place).GetDeploy().GetConfig(); l.view().Member("n1").Eligible(cfg) || !l.view().Unmatched(cfg) {
+		t.Error("a node without the label may run the version")
+	}
 	l.ok(&clusterpb.Command{Op: &clusterpb.Command_UpdateMember{UpdateMember: &clusterpb.UpdateMember{Id: "n1", SetLabels: map[string]string{"disk": "ssd"}}}})
 	l.ok(deploy("f", place, limited(4, 4)))
 	l.ok(deploy("f", affine))

@@ -1,16 +1,6 @@
 package state
 
-import (
-	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/internal/feature"
-)
-
-// estimateFeatures returns the feature from whose first use the leader writes estimates.
-func estimateFeatures() []string { return []string{"covey.cluster.v1.PutAssignments.estimates"} }
-
-// KeepsEstimates reports whether the leader may write estimates. That ends the way back to a build without
-// them, so it begins with a deploy, and not with the upgrade of the last node.
-func (v *View) KeepsEstimates() bool { return feature.Missing(estimateFeatures(), v.features) == nil }
+import "github.com/covey-dev/covey/cluster/clusterpb"
 
 // Estimate returns a function's estimate, or nil. The caller must not modify it. It does not allocate.
 func (v *View) Estimate(key FunctionKey) *clusterpb.Estimate {

@@ -248,13 +248,10 @@ func (v *View) Resolve(app AppName, name FunctionName, qualifier string, pick fl
 		return nil, ErrNoFunction
 	}
 	ver, err := f.resolve(qualifier, pick)
-	switch {
-	case err != nil || !v.Sidelined(ver):
-		return ver, err
-	case qualifier == "" || AliasName(qualifier) == Live: // an earlier build has allowed this split
-		return f.Version(f.Alias(Live).Version), nil
+	if err == nil && v.Sidelined(ver) {
+		return nil, ErrSidelined
 	}
-	return nil, ErrSidelined
+	return ver, err
 }
 
 func (f *Function) resolve(qualifier string, pick float64) (*Version, error) {

@@ -35,9 +35,6 @@ func (v *Version) PlacementHash() uint64 {
 
 // Parts returns an artifact's other blobs: the layers of an image, lowest first, or the parts of a package.
 func Parts(a *clusterpb.Artifact) []*clusterpb.Blob {
-	if a.GetDependencies() != nil {
-		return []*clusterpb.Blob{a.GetDependencies()}
-	}
 	if a.GetImage() != nil {
 		return a.GetImage().GetLayers()
 	}
@@ -61,10 +58,8 @@ func (p *problems) images(cfg *clusterpb.VersionConfig) {
 		image := a.GetImage()
 		p.check((image != nil) == IsImage(cfg), "artifacts[%d]: either all artifacts are images or none is", i)
 		archive := image == nil && traits.Code != runtimeinfo.Binary
-		p.check(a.GetDependencies() == nil || archive && isDigest(a.GetDependencies().GetDigest()),
-			"artifacts[%d]: only an archive can have dependencies, and they need a digest", i)
 		if parts := a.GetParts(); len(parts) > 0 {
-			p.check(archive && a.GetDependencies() == nil, "artifacts[%d]: only an archive without dependencies can have parts", i)
+			p.check(archive, "artifacts[%d]: only an archive can have parts", i)
 			between(p, "the number of the package's parts", uint64(len(parts)), 1, MaxLayers)
 			bad := slices.IndexFunc(parts, func(b *clusterpb.Blob) bool { return !isDigest(b.GetDigest()) })
 			p.check(bad < 0, "artifacts[%d]: the digest of parts[%d] is not a sha256 in hexadecimal", i, bad)

@@ -1,47 +1,24 @@
 package state
 
 import (
-	"slices"
 	"testing"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/internal/feature"
 )
 
-func (l *harness) useIncarnations() {
-	l.t.Helper()
-	l.ok(&clusterpb.Command{Op: &clusterpb.Command_RequireFeatures{RequireFeatures: &clusterpb.RequireFeatures{Names: incarnationFeatures()}}})
-}
-
-func TestIncarnationsBeginWithACreationAfterTheUpgrade(t *testing.T) {
+func TestASourceKeepsTheIncarnationOfItsCreation(t *testing.T) {
 	t.Parallel()
 	l := newHarness(t)
-	l.ok(member("a"))
-	if names := l.view().FeaturesFor(putSource(QueueSource, "q")); names != nil {
-		t.Errorf("beside an older build, a creation needs %v", names)
-	}
-	l.ok(putSource(QueueSource, "q"))
-	l.ok(member("a", func(m *clusterpb.Member) { m.Features = feature.Known() }))
-	if names := l.view().FeaturesFor(putSource(QueueSource, "q")); names != nil {
-		t.Errorf("a change needs %v", names)
-	}
-	if names := l.view().FeaturesFor(putSource(QueueSource, "r")); !slices.Equal(names, incarnationFeatures()) {
-		t.Errorf("a creation needs %v", names)
-	}
-	l.useIncarnations()
-	created := l.ok(putSource(QueueSource, "r")).GetIndex()
-	for name, want := range map[string]uint64{"q": 0, "r": created} {
-		l.ok(putSource(QueueSource, name, func(s *clusterpb.Source) { s.Incarnation = 99 }))
-		if got := l.view().Source(SourceKey{QueueSource, "shop", name}).GetIncarnation(); got != want {
-			t.Errorf("a change has moved %s from incarnation %d to %d", name, want, got)
-		}
+	created := l.ok(putSource(QueueSource, "q")).GetIndex()
+	l.ok(putSource(QueueSource, "q", func(s *clusterpb.Source) { s.Incarnation = 99 }))
+	if got := l.view().Source(SourceKey{QueueSource, "shop", "q"}).GetIncarnation(); got != created {
+		t.Errorf("a change has moved it from incarnation %d to %d", created, got)
 	}
 }
 
 func TestRenamedTriggerKeepsItsIncarnation(t *testing.T) {
 	t.Parallel()
 	l := newHarness(t)
-	l.useIncarnations()
 	l.ok(deploy("f"))
 	l.ok(putSource(TopicSource, "x"))
 	created := l.ok(putTrigger("a", "f", TopicSource, "x")).GetIndex()

@@ -23,8 +23,8 @@ func (v *View) Unmatched(cfg *clusterpb.VersionConfig) bool {
 	return v.noneSelected(cfg, func(*Member) bool { return true })
 }
 
-// MayWait returns the value of Deploy.may_wait. It disregards ephemeral nodes, because they may depart
-// before the commit. Otherwise the field stays unset, so that a deploy works during an upgrade.
+// MayWait reports whether a version has a node selector that matches no permanent node. Its work then waits for
+// machines whenever the ephemeral ones have departed.
 func (v *View) MayWait(cfg *clusterpb.VersionConfig) bool {
 	return v.noneSelected(cfg, func(m *Member) bool { return !m.Ephemeral() })
 }

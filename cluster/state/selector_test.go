@@ -10,12 +10,10 @@ func TestVersionWaitsOnlyWhileItsSelectorMatchesNoMember(t *testing.T) {
 	t.Parallel()
 	rented := map[string]string{"pool": "rented"}
 	waiting := func(selector map[string]string) *clusterpb.Command {
-		cmd := deploy("f", limited(4, 4), func(c *clusterpb.VersionConfig) {
+		return deploy("f", limited(4, 4), func(c *clusterpb.VersionConfig) {
 			c.NodeSelector = selector
 			c.Runtime = "wasm"
 		})
-		cmd.GetDeploy().MayWait = true
-		return cmd
 	}
 	cfg := waiting(rented).GetDeploy().GetConfig()
 	l := newHarness(t)
@@ -32,10 +30,10 @@ func TestVersionWaitsOnlyWhileItsSelectorMatchesNoMember(t *testing.T) {
 	join("n2", true)
 	l.no(waiting(rented), codeNoNode, `"wasm"`)
 	if !l.view().MayWait(cfg) {
-		t.Error("a deploy would fail if n2 departed before its commit")
+		t.Error("its work would not wait once n2 has departed")
 	}
 	join("n3", false)
 	if l.view().MayWait(cfg) {
-		t.Error("a deploy for a permanent node would need all nodes upgraded")
+		t.Error("its work would wait although a permanent node matches")
 	}
 }

@@ -22,23 +22,6 @@ func pairHarness(t testing.TB) *harness {
 	return l
 }
 
-func TestEstimatesBeginWithADeployThatAllMembersUnderstand(t *testing.T) {
-	t.Parallel()
-	if newView().KeepsEstimates() {
-		t.Error("a cluster without a deploy keeps estimates")
-	}
-	deploy := &clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: &clusterpb.Deploy{}}}
-	v := newView()
-	v.features = v.FeaturesFor(deploy)
-	if !v.KeepsEstimates() {
-		t.Errorf("a deploy begins %v", v.features)
-	}
-	txn{v}.setMember(&Member{ID: "old"})
-	if names := v.FeaturesFor(deploy); names != nil {
-		t.Errorf("beside an old member, a deploy begins %v", names)
-	}
-}
-
 func TestResolveFindsTheVersionOfAQualifier(t *testing.T) {
 	t.Parallel()
 	v := pairHarness(t).view()

@@ -5,8 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/cluster/state/statetest"
@@ -52,20 +50,11 @@ func TestWorkerWithStateRefusesWhatNeedsTwoVersions(t *testing.T) {
 	}
 }
 
-func TestAliasesFromAnEarlierBuildRunNoSecondVersion(t *testing.T) {
+func TestOnlyTheLiveVersionResolves(t *testing.T) {
 	t.Parallel()
-	c := twoWorkerVersions(t, "Durable Objects b")
-	for _, a := range []*clusterpb.Alias{{Name: "previous", Version: 1}, {Name: "live", Version: 2, Other: 1, OtherWeight: 0.5}} {
-		entry, err := proto.Marshal(webAlias(a))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := c.Apply(c.View().Index()+1, entry); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for qualifier, want := range map[string]error{"": nil, "live": nil, "2": nil, state.Latest: nil, "1": state.ErrSidelined, "previous": state.ErrSidelined} {
-		if v, err := c.View().Resolve("shop", "web", qualifier, 0); !errors.Is(err, want) || err == nil && v.Key.Number != 2 {
+	view := twoWorkerVersions(t, "Durable Objects b").View()
+	for qualifier, want := range map[string]error{"": nil, "live": nil, "2": nil, state.Latest: nil, "1": state.ErrSidelined} {
+		if v, err := view.Resolve("shop", "web", qualifier, 0); !errors.Is(err, want) || err == nil && v.Key.Number != 2 {
 			t.Errorf("%q: got %v, %v", qualifier, v, err)
 		}
 	}

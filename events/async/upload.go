@@ -129,7 +129,7 @@ func (c *Calls) storeStream(ctx context.Context, m *eventspb.Message, r io.Reade
 		return nil
 	}
 	m.BlobBytes = data.GetBytes()
-	if len(pieces) == 1 && data.GetBytes() <= c.cfg.MaxBody { // earlier builds can deliver this
+	if len(pieces) == 1 && data.GetBytes() <= c.cfg.MaxBody { // every runtime can take this, because it needs no file
 		m.Blob = bucket.Digests(pieces)[0]
 		return nil
 	}

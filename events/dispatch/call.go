@@ -20,8 +20,8 @@ const (
 	attrExecution = "covey-execution"
 	attrOnce      = "covey-once"
 	attrWatched   = "covey-watched"
-	// attrRoute names the route that has stored the call. Earlier builds let callers store any name
-	// that fits in a header, which a colon does not.
+	// attrRoute names the route that has stored the call. A caller cannot forge it, because the name
+	// of a header has no colon.
 	attrRoute = "covey-route:"
 	// The kind and name of an outgoing message's destination.
 	attrToKind = "covey-to-kind"
@@ -134,8 +134,7 @@ func (b *batch) payload(deliveries []*eventspb.Delivery) (*Payload, error) {
 	m := deliveries[0].GetMessage()
 	p := PayloadOf(m)
 	p.Vouch(asserted.ClientContext)
-	// The routes of earlier builds stored a job's request without attrRoute.
-	if m.GetAttributes()[attrRoute] != "" || b.rule.Job {
+	if m.GetAttributes()[attrRoute] != "" {
 		for name := range p.Supplied {
 			if asserted.DescribesRequest(name) {
 				p.Vouch(asserted.Name(name))

@@ -57,7 +57,7 @@ type Result struct {
 	SHA256 string            `json:"sha256,omitempty"`
 	// Output is the object that has the response instead.
 	Output *Output `json:"output,omitempty"`
-	// Dropped means that the response did not fit in the app's storage quota. Earlier builds stored it with StatusSucceeded.
+	// Dropped means that the response did not fit in the app's storage quota.
 	Dropped bool `json:"dropped,omitempty"`
 }
 

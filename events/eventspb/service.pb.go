@@ -1046,7 +1046,7 @@ type RangeRequest struct {
 	// Lists in descending order, so after selects the keys that sort before it.
 	Reverse bool `protobuf:"varint,6,opt,name=reverse,proto3" json:"reverse,omitempty"`
 	// Of the keys that are equal up to its first occurrence after the prefix, returns only the first,
-	// without its value. An older leader returns them all.
+	// without its value.
 	Delimiter string `protobuf:"bytes,7,opt,name=delimiter,proto3" json:"delimiter,omitempty"`
 	// Only keys that sort before this one, or after it if reverse is set.
 	Until string `protobuf:"bytes,8,opt,name=until,proto3" json:"until,omitempty"`
@@ -1243,7 +1243,7 @@ type InspectRequest struct {
 	Prefix string `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	// If set, the response holds only the sizes of this app's data.
 	SizesOf string `protobuf:"bytes,2,opt,name=sizes_of,json=sizesOf,proto3" json:"sizes_of,omitempty"`
-	// Announces messages for the queue whose name is prefix, if it exists. An older leader ignores it.
+	// Announces messages for the queue whose name is prefix, if it exists.
 	Upcoming      *Upcoming `protobuf:"bytes,500,opt,name=upcoming,proto3" json:"upcoming,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -97,7 +97,7 @@ func TestEventsAreAppendedToTheirSource(t *testing.T) {
 				t.Fatal(err)
 			}
 			a, m := broker.last(t)
-			if a.GetQueue() != c.queue || a.GetStream() != c.stream || m.GetKey() != c.key || m.GetId() == "" {
+			if events.Plain(a.GetQueue()) != c.queue || events.Plain(a.GetStream()) != c.stream || m.GetKey() != c.key || m.GetId() == "" {
 				t.Errorf("appended %v", a)
 			}
 			late := time.Duration(a.GetDelayMs()) * time.Millisecond

@@ -12,8 +12,10 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/cluster/state/statetest"
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/eventstest"
 	"github.com/covey-dev/covey/events/store"
 )
 
@@ -50,35 +52,35 @@ func (s *shop) trigger(kind state.SourceKind, change func(*clusterpb.Trigger)) {
 func TestPoliciesFollowTheDefinitions(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)
-	if p := s.router.Policy("queue/shop/queue"); p.Unknown || p.Serve || p.Lease != 30*time.Second || p.Attempts != 5 {
+	if p := s.policy("queue/shop/queue"); p.Unknown || p.Serve || p.Lease != 30*time.Second || p.Attempts != 5 {
 		t.Errorf("queue without a trigger: %+v", p)
 	}
-	if p := s.router.Policy("trigger/shop/t"); !p.Unknown || p.Serve {
+	if p := s.policy("trigger/shop/t"); !p.Unknown || p.Serve {
 		t.Errorf("unknown trigger: %+v", p)
 	}
-	if p := s.router.Policy("topic/shop/none"); !p.Unknown {
+	if p := s.policy("topic/shop/none"); !p.Unknown {
 		t.Errorf("unknown topic: %+v", p)
 	}
-	if p := s.router.Policy("stream/shop/stream"); p.Retention != 24*time.Hour {
+	if p := s.policy("stream/shop/stream"); p.Retention != 24*time.Hour {
 		t.Errorf("stream: %+v", p)
 	}
-	if p := s.router.Policy("async/shop/pack"); !p.Serve || p.MaxInFlight != callsPerNode || p.Batch != 1 {
+	if p := s.policy("async/shop/pack"); !p.Serve || p.MaxInFlight != callsPerNode || p.Batch != 1 {
 		t.Errorf("async calls: %+v", p)
 	}
 	s.trigger(state.QueueSource, func(t *clusterpb.Trigger) { t.Batch, t.WindowMs, t.MaxConcurrency = 10, 500, 20 })
-	if p := s.router.Policy("queue/shop/queue"); !p.Serve || p.Batch != 10 || p.Window != 500*time.Millisecond || p.MaxInFlight != 20 || p.Lease != 0 {
+	if p := s.policy("queue/shop/queue"); !p.Serve || p.Batch != 10 || p.Window != 500*time.Millisecond || p.MaxInFlight != 20 || p.Lease != 0 {
 		t.Errorf("queue with a trigger: %+v", p)
 	}
 	s.trigger(state.QueueSource, func(t *clusterpb.Trigger) { t.Batch = 10 })
-	if p := s.router.Policy("queue/shop/queue"); p.MaxInFlight != messagesPerNode {
+	if p := s.policy("queue/shop/queue"); p.MaxInFlight != messagesPerNode {
 		t.Errorf("queue without a bound: %+v", p)
 	}
 	s.store.Deploy("shop", "pack", &clusterpb.VersionConfig{MaxInstances: 2, Concurrency: 3})
-	if p := s.router.Policy("queue/shop/queue"); p.MaxInFlight != 2*3*prefetch*10 {
+	if p := s.policy("queue/shop/queue"); p.MaxInFlight != 2*3*prefetch*10 {
 		t.Errorf("queue of a function with a max: %+v", p)
 	}
 	s.trigger(state.QueueSource, func(t *clusterpb.Trigger) { t.Paused = true })
-	if p := s.router.Policy("queue/shop/queue"); p.Serve || p.Unknown {
+	if p := s.policy("queue/shop/queue"); p.Serve || p.Unknown {
 		t.Errorf("paused trigger: %+v", p)
 	}
 }
@@ -86,21 +88,21 @@ func TestPoliciesFollowTheDefinitions(t *testing.T) {
 func TestRulesFollowTheDefinitions(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)
-	if r := s.router.Rule("async/shop/pack"); r.Function != "pack" || r.ResultRetention != ResultRetention || r.Retry != dispatch.DefaultRetry() {
+	if r := s.rule("async/shop/pack"); r.Function != "pack" || r.ResultRetention != ResultRetention || r.Retry != dispatch.DefaultRetry() {
 		t.Errorf("async calls without settings: %+v", r)
 	}
-	if r := s.router.Rule("trigger/shop/t"); r != nil {
+	if r := s.rule("trigger/shop/t"); r != nil {
 		t.Errorf("unknown trigger: %+v", r)
 	}
 	s.trigger(state.TopicSource, func(t *clusterpb.Trigger) {
 		t.OnFailure = &clusterpb.Destination{Kind: "queue", Name: "queue"}
 		t.Retry = &clusterpb.Retry{Attempts: 7}
 	})
-	first := s.router.Rule("trigger/shop/t")
+	first := s.rule("trigger/shop/t")
 	if first.Retry.Attempts != 7 || *first.OnFailure != (dispatch.Destination{Kind: "queue", Name: "queue"}) || first.OnSuccess != nil {
 		t.Errorf("rule %+v", first)
 	}
-	if s.router.Rule("trigger/shop/t") != first {
+	if s.rule("trigger/shop/t") != first {
 		t.Error("an unchanged rule was rebuilt")
 	}
 	if !s.router.Exists("shop", *first.OnFailure) || s.router.Exists("shop", dispatch.Destination{Kind: "bus", Name: "none"}) || !s.router.Exists("shop", dispatch.Destination{Kind: "function", Name: "pack:live"}) {
@@ -153,7 +155,7 @@ func TestTriggerFilters(t *testing.T) {
 			t.Parallel()
 			s := newShop(t)
 			s.trigger(c.kind, c.set)
-			p := s.router.Policy("trigger/shop/t")
+			p := s.policy("trigger/shop/t")
 			if p.Accept == nil || p.Accept(c.m) != c.wants {
 				t.Errorf("accepted = %v", !c.wants)
 			}
@@ -198,7 +200,7 @@ func TestPayloadsHaveTheirFormat(t *testing.T) {
 			if c.kind == state.QueueSource {
 				queue = "queue/shop/queue"
 			}
-			got, err := s.router.Rule(queue).Payload(queue, []*eventspb.Delivery{{Message: c.m, Lease: &eventspb.Lease{Seq: 3, Attempt: 1}}})
+			got, err := s.rule(queue).Payload(queue, []*eventspb.Delivery{{Message: c.m, Lease: &eventspb.Lease{Seq: 3, Attempt: 1}}})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -215,8 +217,17 @@ func TestAnEventThatPassedASchemaIsLabelledAsJSON(t *testing.T) {
 	s.trigger(state.TopicSource, func(t *clusterpb.Trigger) { t.Schema = "{}" })
 	const queue = "trigger/shop/t"
 	m := &eventspb.Message{Body: []byte(`{"n":1,"note":"&n=-1&"}`), ContentType: "application/x-www-form-urlencoded"}
-	got, err := s.router.Rule(queue).Payload(queue, []*eventspb.Delivery{{Message: m}})
+	got, err := s.rule(queue).Payload(queue, []*eventspb.Delivery{{Message: m}})
 	if err != nil || got.ContentType != "application/json" {
 		t.Errorf("got %+v, %v", got, err)
 	}
+}
+
+// policy and rule take a name without its incarnation.
+func (s *shop) policy(name string) events.Policy {
+	return s.router.Policy(eventstest.Stored(s.store.View(), name))
+}
+
+func (s *shop) rule(name string) *dispatch.Rule {
+	return s.router.Rule(eventstest.Stored(s.store.View(), name))
 }

@@ -82,14 +82,3 @@ func TestWarningsListMissingResources(t *testing.T) {
 		t.Errorf("warnings %q", got)
 	}
 }
-
-// Older nodes cannot parse seconds. The feature gate sees only fields, and refuses one that they lack.
-func TestOnlySchedulesWithSecondsSetTheirField(t *testing.T) {
-	t.Parallel()
-	for expr, want := range map[string]bool{"*/5 * * * * *": true, "*/5 * * * *": false, "0 9 ? * 1 *": false, "rate(1 second)": false} {
-		parsed, err := Parse("shop", "t", "f", input{"schedule": expr})
-		if got := parsed.GetSchedule().GetSeconds(); err != nil || got != want {
-			t.Errorf("%s: got %v, %v, want %v", expr, got, err, want)
-		}
-	}
-}

@@ -97,13 +97,6 @@ func documentChange(c *eventspb.Change) string {
 	return "updated"
 }
 
-// normalizeFirestore sets the field that keeps a table's trigger from nodes that lack its format.
-func normalizeFirestore(t *clusterpb.Trigger) {
-	if t.GetFormat() == "google" {
-		t.Firestore = cmp.Or(t.GetFirestore(), anyWrite)
-	}
-}
-
 func checkFirestore(t *clusterpb.Trigger) error {
 	if cmp.Or(t.GetFirestore(), anyWrite) != anyWrite && len(t.GetChanges()) > 0 {
 		return errors.New("firestore and changes both select types of change; remove one of them")

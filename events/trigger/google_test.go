@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/asserted"
@@ -32,7 +31,7 @@ func newWebShop(t *testing.T, command string, in input) (*shop, *clusterpb.Trigg
 
 func (s *shop) payload(batch ...*eventspb.Delivery) (*dispatch.Payload, error) {
 	const queue = "trigger/shop/t"
-	return s.router.Rule(queue).Payload(queue, batch)
+	return s.rule(queue).Payload(queue, batch)
 }
 
 func TestGooglesFrameworkGetsBinaryEvents(t *testing.T) {
@@ -93,17 +92,6 @@ func TestFormatAndWarningsFollowTheFramework(t *testing.T) {
 		format, warning := Format(s.store.View(), parsed), strings.Join(Warnings(s.store.View(), parsed), "")
 		if format != c.format || !strings.Contains(warning, c.warning) || (warning == "") != (c.warning == "") {
 			t.Errorf("%s with %v: got %s and %q, want %s and %q", c.command, c.in, format, warning, c.format, c.warning)
-		}
-	}
-}
-
-// Older nodes have no encoder for such a trigger. The feature gate sees only fields.
-func TestOnlyTablesWithGooglesFormatSetTheirField(t *testing.T) {
-	t.Parallel()
-	for format, want := range map[string]string{"google": "written", "auto": ""} {
-		parsed, err := Parse("shop", "t", "f", input{string(state.TableSource): "t", "format": format})
-		if err != nil || parsed.GetFirestore() != want {
-			t.Errorf("%s: got %q, %v, want %q", format, parsed.GetFirestore(), err, want)
 		}
 	}
 }

@@ -58,13 +58,10 @@ func (c *cluster) createAndFill(kind state.SourceKind, id string) map[string]uin
 func TestSecondHalfOfADeletionSparesTheSuccessor(t *testing.T) {
 	t.Parallel()
 	for _, kind := range state.SourceKinds() {
-		for _, half := range []string{"late", "lost", "late after an upgrade"} {
+		for _, half := range []string{"late", "lost"} {
 			t.Run(string(kind)+" "+half, func(t *testing.T) {
 				t.Parallel()
 				c := newCluster(t)
-				if half != "late after an upgrade" {
-					c.store.UseIncarnations()
-				}
 				old := c.createAndFill(kind, "old")
 				before := c.store.View()
 				deletion := state.DeleteStored(before.Sources("shop", kind)[0])
@@ -72,7 +69,6 @@ func TestSecondHalfOfADeletionSparesTheSuccessor(t *testing.T) {
 				c.store.Do(deletion)
 				secondHalf := Follow(before, c.store.View(), "shop")
 
-				c.store.UseIncarnations()
 				successors := c.createAndFill(kind, "new")
 				want, err := c.broker.Sizes(t.Context(), "shop")
 				c.must(err)

@@ -26,9 +26,6 @@ func scheduleKind() Kind {
 			runner := cron.Runner{Broker: p.Broker, View: p.View, Clock: p.Clock, Logger: p.Logger}
 			runner.Run(ctx)
 		},
-		normalize: func(t *clusterpb.Trigger) {
-			t.GetSchedule().Seconds = cron.HasSeconds(t.GetSchedule().GetExpression())
-		},
 		validate: func(t *clusterpb.Trigger) error {
 			_, err := cron.Parse(t.GetSchedule().GetExpression(), t.GetSchedule().GetZone())
 			return err

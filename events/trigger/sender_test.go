@@ -171,10 +171,11 @@ func TestASenderCannotSpeakForThePlatform(t *testing.T) {
 	}
 }
 
-func TestCallsThatAnEarlierBuildStoredKeepTheirRequestOnlyForJobs(t *testing.T) {
+func TestOnlyARouteCanStoreARequest(t *testing.T) {
 	t.Parallel()
 	m := &eventspb.Message{Id: "m", Attributes: map[string]string{"http-method": "PUT", "covey-trigger": "t", "covey-job": "true"}}
-	for job, name := range map[bool]string{true: "http-method", false: "sender-http-method"} {
+	const name = "sender-http-method"
+	for _, job := range []bool{true, false} {
 		got := deliver(t, dispatch.Rule{App: "shop", Function: "pack", Job: job, Retry: dispatch.DefaultRetry()}, m, 0).Attributes
 		if len(got) != 1 || got.Get(name) != "PUT" {
 			t.Errorf("job %v: got %v, want only %s", job, got, name)
@@ -186,7 +187,7 @@ func TestASendersContentTypeDoesNotMakeAChange(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)
 	s.trigger("queue", func(t *clusterpb.Trigger) { t.Format = "cloudevents" })
-	call := deliver(t, *s.router.Rule("queue/shop/queue"), &eventspb.Message{Id: "m", ContentType: store.ChangeType}, 0)
+	call := deliver(t, *s.rule("queue/shop/queue"), &eventspb.Message{Id: "m", ContentType: store.ChangeType}, 0)
 	if !strings.Contains(string(call.Body), `"covey.event"`) {
 		t.Errorf("got %s", call.Body)
 	}

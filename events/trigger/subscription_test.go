@@ -45,6 +45,8 @@ func (c *cluster) trigger(name string, kind state.SourceKind, source string) *cl
 	return c.store.View().Trigger("shop", name)
 }
 
+func (c *cluster) stored(name string) string { return eventstest.Stored(c.store.View(), name) }
+
 func (c *cluster) sync() {
 	c.t.Helper()
 	if err := c.Sync(c.t.Context()); err != nil {
@@ -62,7 +64,7 @@ func (c *cluster) subscriptions() []string {
 	var all []string
 	for _, s := range found.GetStreams() {
 		for _, cursor := range s.GetCursors() {
-			all = append(all, s.GetStream()+" "+cursor.GetQueue())
+			all = append(all, events.Plain(s.GetStream())+" "+events.Plain(cursor.GetQueue()))
 		}
 	}
 	slices.Sort(all)
@@ -98,7 +100,7 @@ func TestALateSubscriptionBeginsWithItsTrigger(t *testing.T) {
 	c.source(state.TopicSource, "sales")
 	publish := func(id string, at int64) {
 		t.Helper()
-		if _, err := c.broker.Append(t.Context(), &eventspb.Append{Stream: "topic/shop/sales", Message: events.Encode(&eventspb.Message{Id: id, TimeUnixMs: at})}); err != nil {
+		if _, err := c.broker.Append(t.Context(), &eventspb.Append{Stream: c.stored("topic/shop/sales"), Message: events.Encode(&eventspb.Message{Id: id, TimeUnixMs: at})}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -110,7 +112,7 @@ func TestALateSubscriptionBeginsWithItsTrigger(t *testing.T) {
 	c.sync()
 	deadline := time.Now().Add(time.Minute)
 	for {
-		page, err := c.broker.Browse(t.Context(), &eventspb.BrowseRequest{Queue: "trigger/shop/a", Max: 10})
+		page, err := c.broker.Browse(t.Context(), &eventspb.BrowseRequest{Queue: c.stored("trigger/shop/a"), Max: 10})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -132,7 +134,7 @@ func TestDeletedResourcesLoseTheirEvents(t *testing.T) {
 	c := newCluster(t)
 	c.source(state.QueueSource, "orders")
 	for _, a := range []*eventspb.Append{
-		{Queue: "queue/shop/orders"}, {Queue: "queue/shop/gone"}, {Queue: "trigger/shop/gone"}, {Queue: "async/shop/f"}, {Stream: "topic/shop/gone"},
+		{Queue: c.stored("queue/shop/orders")}, {Queue: "queue/shop/gone#1"}, {Queue: "trigger/shop/gone#1"}, {Queue: "async/shop/f"}, {Stream: "topic/shop/gone#1"},
 	} {
 		a.Message = events.Encode(&eventspb.Message{Id: a.GetQueue() + a.GetStream()})
 		if _, err := c.broker.Append(t.Context(), a); err != nil {
@@ -146,7 +148,7 @@ func TestDeletedResourcesLoseTheirEvents(t *testing.T) {
 	}
 	var names []string
 	for _, q := range left.GetQueues() {
-		names = append(names, q.GetQueue())
+		names = append(names, events.Plain(q.GetQueue()))
 	}
 	slices.Sort(names)
 	if !slices.Equal(names, []string{"async/shop/f", "queue/shop/orders"}) || len(left.GetStreams()) != 0 {
@@ -192,11 +194,12 @@ func TestOnlyANewSourceChangesSubscriptions(t *testing.T) {
 	if txn := moveTo("topic", "x"); txn != nil {
 		t.Errorf("the same source: %v", txn)
 	}
+	txn := moveTo("bus", "y")
 	want := &eventspb.Txn{
-		Unsubscribes: []*eventspb.Unsubscribe{{Stream: "topic/shop/x", Queue: "trigger/shop/a"}},
-		Subscribes:   []*eventspb.Subscribe{{Stream: "bus/shop/y", Queue: "trigger/shop/a", From: &eventspb.Subscribe_Now{Now: true}}},
+		Unsubscribes: []*eventspb.Unsubscribe{{Stream: c.stored("topic/shop/x"), Queue: c.stored("trigger/shop/a")}},
+		Subscribes:   []*eventspb.Subscribe{{Stream: c.stored("bus/shop/y"), Queue: c.stored("trigger/shop/a"), From: &eventspb.Subscribe_Now{Now: true}}},
 	}
-	if txn := moveTo("bus", "y"); !proto.Equal(txn, want) {
+	if !proto.Equal(txn, want) {
 		t.Errorf("a new source: %v", txn)
 	}
 }

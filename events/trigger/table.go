@@ -23,7 +23,6 @@ func tableKind() Kind {
 		Subscribes: true,
 		source:     tableSettings,
 		trigger:    tableTriggerSettings,
-		normalize:  normalizeFirestore,
 		validate:   checkFirestore,
 		content: changeContent(func(t resolved, d *eventspb.Delivery, c *eventspb.Change) any {
 			return rowDetail(rowOf(t, d, c))

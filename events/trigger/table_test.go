@@ -72,8 +72,8 @@ func TestEventsOfATypedTable(t *testing.T) {
 		body, _ := proto.Marshal(change)
 		m := &eventspb.Message{ContentType: store.ChangeType, Body: body}
 		const queue = "trigger/shop/t"
-		payload, err := s.router.Rule(queue).Payload(queue, []*eventspb.Delivery{{Message: m}})
-		if err != nil || !s.router.Policy(queue).Accept(m) {
+		payload, err := s.rule(queue).Payload(queue, []*eventspb.Delivery{{Message: m}})
+		if err != nil || !s.policy(queue).Accept(m) {
 			t.Fatalf("the event is not delivered: %v", err)
 		}
 		path := `Records.0.[eventName,dynamodb.StreamViewType,dynamodb.Keys,dynamodb.OldImage.phase,dynamodb.NewImage.paid,userIdentity.type]`

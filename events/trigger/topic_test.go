@@ -26,7 +26,7 @@ func TestATopicTriggerSelectsByAttributes(t *testing.T) {
 	} {
 		s := newShop(t)
 		s.trigger(state.TopicSource, func(t *clusterpb.Trigger) { t.Attributes = attributes })
-		if got := s.router.Policy("trigger/shop/t").Accept(sale()); got != want {
+		if got := s.policy("trigger/shop/t").Accept(sale()); got != want {
 			t.Errorf("%s: accepted = %v", attributes, got)
 		}
 	}
@@ -36,7 +36,7 @@ func TestAnEnvelopeIsSNSsNotification(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)
 	s.trigger(state.TopicSource, func(t *clusterpb.Trigger) { t.Envelope = true })
-	payload, err := s.router.Rule("trigger/shop/t").Payload("", []*eventspb.Delivery{{Message: sale()}})
+	payload, err := s.rule("trigger/shop/t").Payload("", []*eventspb.Delivery{{Message: sale()}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/eventstest"
 )
 
 func TestQueueIsHeldOnlyIfNoNodeCanRunAnyOfItsCalls(t *testing.T) {
@@ -19,7 +20,7 @@ func TestQueueIsHeldOnlyIfNoNodeCanRunAnyOfItsCalls(t *testing.T) {
 	check := func(want map[string]bool) {
 		t.Helper()
 		for queue, held := range want {
-			if slots := s.router.Policy(queue).Slots; held != (slots != nil && slots("n") == 0) {
+			if slots := s.policy(queue).Slots; held != (slots != nil && slots("n") == 0) {
 				t.Errorf("%s: held is not %v", queue, held)
 			}
 		}
@@ -44,8 +45,8 @@ func TestDueCallsSumAllQueuesOfAFunction(t *testing.T) {
 	})
 	got := s.router.DueCalls(s.store.View(), []*eventspb.QueueInfo{
 		{Queue: "async/shop/pack", Ready: 100, Leased: 20, Delayed: 1000, Dead: 1000},
-		{Queue: "queue/shop/queue", Ready: 21},
-		{Queue: "trigger/shop/paused", Ready: 1000},
+		{Queue: eventstest.Stored(s.store.View(), "queue/shop/queue"), Ready: 21},
+		{Queue: eventstest.Stored(s.store.View(), "trigger/shop/paused"), Ready: 1000},
 		{Queue: "async/shop/deleted", Ready: 1000},
 		{Queue: "queue/shop/unknown", Ready: 1000},
 	})

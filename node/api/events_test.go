@@ -247,7 +247,7 @@ func TestADeletedSourceTakesItsEventsAlong(t *testing.T) {
 	s, n, plane := newEventServer(t)
 	do(s, "POST", ordersPath+"/events", n.invoker, "x")
 	into[wire.Trigger](t, do(s, "PUT", packPath, n.deployer, `{"function":"echo","topic":"sales"}`), http.StatusOK)
-	if _, err := plane.Append(t.Context(), &eventspb.Append{Queue: "trigger/default/pack", Message: events.Encode(&eventspb.Message{Id: "m"})}); err != nil {
+	if _, err := plane.Append(t.Context(), &eventspb.Append{Queue: eventstest.Stored(n.View(), "trigger/default/pack"), Message: events.Encode(&eventspb.Message{Id: "m"})}); err != nil {
 		t.Fatal(err)
 	}
 	do(s, "DELETE", ordersPath, n.deployer, "")

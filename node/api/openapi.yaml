@@ -3955,9 +3955,6 @@ components:
       description: Artifact is the code of a version for one operating system and architecture.
       properties:
         arch: {description: '`os` and `arch` are Go''s names; empty means any.', type: string}
-        dependencies:
-          $ref: '#/components/schemas/Blob'
-          description: '`dependencies` is a second zip, which nodes unpack together with the code. Upload both with their digests.'
         digest:
           description: '`digest` is "sha256:" and the hexadecimal digest, as the upload returned it.'
           type: string
@@ -3969,7 +3966,7 @@ components:
           type: string
         os: {description: '`os` and `arch` are Go''s names; empty means any.', type: string}
         parts:
-          description: '`parts` replaces `dependencies` if there are several such zips, up to 127. No file may be in two of them.'
+          description: '`parts` are further zips, up to 127, which nodes unpack together with the code. Upload each with its digest. No file may be in two of them.'
           items: {$ref: '#/components/schemas/Blob'}
           type: array
         size: {minimum: 0, type: integer}

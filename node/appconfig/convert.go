@@ -44,9 +44,6 @@ func ConfigOf(spec *wire.FunctionSpec) (*clusterpb.VersionConfig, error) {
 func ArtifactsOf(artifacts []wire.Artifact) (all []*clusterpb.Artifact) {
 	for _, a := range artifacts {
 		out := &clusterpb.Artifact{Os: a.OS, Arch: a.Arch, Interpreter: a.Interpreter, Digest: a.Digest, Size: a.Size, Image: imageOf(a.Image)}
-		if a.Dependencies != nil {
-			out.Dependencies = &clusterpb.Blob{Digest: a.Dependencies.Digest, Size: a.Dependencies.Size}
-		}
 		out.Parts = blobsOf(a.Parts)
 		all = append(all, out)
 	}
@@ -78,9 +75,6 @@ func ArtifactViews(artifacts []*clusterpb.Artifact) []wire.Artifact {
 	all := []wire.Artifact{}
 	for _, a := range artifacts {
 		out := wire.Artifact{OS: a.GetOs(), Arch: a.GetArch(), Interpreter: a.GetInterpreter(), Digest: a.GetDigest(), Size: a.GetSize(), Image: imageView(a.GetImage())}
-		if d := a.GetDependencies(); d != nil {
-			out.Dependencies = &wire.Blob{Digest: d.GetDigest(), Size: d.GetSize()}
-		}
 		out.Parts = blobViews(a.GetParts())
 		all = append(all, out)
 	}

@@ -35,11 +35,7 @@ func Describe(s *wire.FunctionSpec) []setting.Row {
 		}
 		if artifact.Image == nil {
 			add("code "+machine, fmt.Sprintf("%s (%s)", artifact.Digest, setting.Rounded(artifact.Size)))
-			parts := artifact.Parts
-			if artifact.Dependencies != nil {
-				parts = []wire.Blob{*artifact.Dependencies}
-			}
-			if len(parts) > 0 {
+			if parts := artifact.Parts; len(parts) > 0 {
 				var size uint64
 				for _, part := range parts {
 					size += part.Size

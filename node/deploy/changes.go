@@ -138,9 +138,7 @@ func codeOf(cfg *clusterpb.VersionConfig) string {
 	var all []string
 	for _, a := range cfg.GetArtifacts() {
 		text := fmt.Sprintf("%.16s", strings.TrimPrefix(a.GetDigest(), "sha256:"))
-		if d := a.GetDependencies(); d != nil {
-			text += fmt.Sprintf("/%.16s", strings.TrimPrefix(d.GetDigest(), "sha256:"))
-		} else if len(a.GetParts()) > 0 {
+		if len(a.GetParts()) > 0 {
 			text += fmt.Sprintf("/%.8x", sha256.Sum256([]byte(strings.Join(state.PartDigests(a), " "))))
 		}
 		if a.GetInterpreter() != "" {

@@ -7,9 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/internal/backoff"
@@ -39,25 +36,7 @@ func (d *Deployer) HandOver(ctx context.Context, before *state.View, index state
 	if h.Functions == nil {
 		return nil, nil
 	}
-	warnings, err := d.Instances.AwaitHandover(ctx, h)
-	return append(warnings, strandedAliases(d.View(), h)...), err
-}
-
-// strandedAliases names the aliases from an earlier build whose calls now fail.
-func strandedAliases(view *state.View, h Handover) (warnings []string) {
-	for _, name := range h.Functions {
-		f := view.Function(h.App, name)
-		if f == nil {
-			continue
-		}
-		for _, a := range f.Aliases {
-			if a.Name != state.Live && view.Sidelined(f.Version(a.Version)) {
-				warnings = append(warnings, fmt.Sprintf("calls of %s:%s fail, because a Worker with state runs only its live version; "+
-					"send them to %[1]s, and delete the alias", name, a.Name))
-			}
-		}
-	}
-	return warnings
+	return d.Instances.AwaitHandover(ctx, h)
 }
 
 // AwaitHandover blocks until only live versions can run the functions' objects. It waits out the lease of a node
@@ -82,8 +61,6 @@ func (s *Instances) AwaitHandover(ctx context.Context, h Handover) (warnings []s
 					waiting = append(waiting, fmt.Sprintf("%s still runs %s", name, key))
 				}
 			case !h.concerns(s.Cluster.View(), r.Member):
-			case status.Code(r.Err) == codes.Unimplemented:
-				warnings = append(warnings, name+" runs an earlier build, so objects there keep the old code until their instance is idle; upgrade it")
 			case time.Since(silentSince[r.Member.ID]) < engineLease:
 				waiting = append(waiting, name+" does not answer")
 			default:

@@ -14,6 +14,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/eventstest"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/testenv"
@@ -224,7 +225,7 @@ func (m *model) publish() {
 	m.serial++
 	id, txn := fmt.Sprint(m.serial), new(eventspb.Txn)
 	for _, stream := range []string{"sales", "refunds"} {
-		txn.Appends = append(txn.Appends, &eventspb.Append{Stream: "stream/shop/" + stream, Message: events.Encode(&eventspb.Message{Id: id})})
+		txn.Appends = append(txn.Appends, &eventspb.Append{Stream: eventstest.Stored(m.View(), "stream/shop/"+stream), Message: events.Encode(&eventspb.Message{Id: id})})
 	}
 	_, err := m.broker.Commit(m.t.Context(), txn)
 	m.must(err)
@@ -245,7 +246,7 @@ func (m *model) process() {
 		if t == nil || t.GetPaused() {
 			continue
 		}
-		queue := events.Name(events.KindTrigger, "shop", state.BacklogOf(t))
+		queue := events.TriggerQueue(t)
 		page, err := m.broker.Browse(m.t.Context(), &eventspb.BrowseRequest{Queue: queue, Max: 100})
 		m.must(err)
 		for _, stored := range page.GetMessages() {

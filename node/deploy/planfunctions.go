@@ -58,7 +58,7 @@ func (p *planner) function(name string, in wire.AppFunction, force bool) {
 	for _, ref := range state.SecretRefs(cfg) {
 		p.needSecrets(ref.Name)
 	}
-	p.Staged = append(p.Staged, &clusterpb.Deploy{App: string(p.app), Name: name, Config: cfg, Staged: true, MayWait: p.Before.MayWait(cfg)})
+	p.Staged = append(p.Staged, &clusterpb.Deploy{App: string(p.app), Name: name, Config: cfg, Staged: true})
 	step.Overwrites = p.manualChanges(live, step.Changes)
 	p.Warnings = append(p.Warnings, ExecutionWarnings(p.Version(name, live.GetVersion()), step.Changes)...)
 	p.step(step, "")

@@ -79,9 +79,6 @@ func (k *Keeper) Lead(ctx context.Context) {
 		return c.Draining(node) || min(time.Since(began), time.Since(answered[node])) >= assign.UnreachableAfter
 	}
 	for backoff.Sleep(ctx, reportEvery) {
-		if !c.View().KeepsEstimates() {
-			continue
-		}
 		reports := map[state.NodeID][]capacity.Demand{}
 		for _, r := range k.demand.Live(ctx, struct{}{}) {
 			if r.Err == nil && !c.Draining(r.Member.ID) { // or its calls would count there and on its successor

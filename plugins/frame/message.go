@@ -267,8 +267,8 @@ const (
 	NoBulk        = "0"
 )
 
-// InputAttribute is in the Greeting of a side that takes payloads by reference, with the value "1". An
-// older one would ignore the reference, and run the call with an empty body.
+// InputAttribute is in the Greeting of an instance that takes payloads by reference, with the value "1". Any
+// other would ignore the reference, and run the call with an empty body.
 const InputAttribute = "input"
 
 var _ Appender = (*Greeting)(nil)

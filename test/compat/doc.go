@@ -5,6 +5,5 @@
 // those. Its cluster.zip holds a real data directory and a backup, which today's code must open
 // and use. The keys in it protect nothing else.
 //
-// The folder before-0.1 has only a cluster.zip, which no build can write again. Its sources have no
-// incarnations, like those of a cluster that was upgraded from 6e642cdc.
+// format-1.zip is such a file from before the first release. Today's code must refuse it, and leave it as it is.
 package compat

@@ -38,7 +38,7 @@ func TestIntegrationFreeze(t *testing.T) {
 	if !t.Run("write", func(t *testing.T) { writeCluster(t, path) }) {
 		return
 	}
-	useCluster(t, path, (*shop).use)
+	useCluster(t, path)
 	writeRecords(t, dir)
 	if *release != "" && !t.Failed() {
 		target := filepath.Join("testdata", *release)

@@ -59,9 +59,7 @@ func TestIntegrationNewFeaturesWaitForTheLastNode(t *testing.T) {
 	c.awaitAgreement()
 	// The leader decides by itself when it uses these.
 	automatic := regexp.MustCompile(`(?i)\.(bounds|estimate|warmshare)`).MatchString
-	// Creating a source begins the use of incarnations.
-	want := append(slices.Collect(maps.Keys(uses)), "covey.cluster.v1.Source.incarnation", "covey.cluster.v1.Trigger.incarnation")
-	slices.Sort(want)
+	want := slices.Sorted(maps.Keys(uses))
 	if got := slices.DeleteFunc(c.awaitMayRestart().Features, automatic); !slices.Equal(got, want) {
 		t.Errorf("the features in use are %q", got)
 	}

@@ -118,9 +118,6 @@ func TestIntegrationFilledClusterUpgradesUnderLoad(t *testing.T) {
 		c.restartWith(n, coveyBin)
 		all = append(all, replace(n.name))
 	}
-	if s := c.awaitMayRestart(); !slices.Contains(s.Features, "covey.cluster.v1.Source.incarnation") {
-		t.Errorf("the features in use are %v", s.Features)
-	}
 	_, err = cl.ResumeTrigger(ctx, "default", "copy")
 	check(t, err)
 	await(t, formTime, "the old trigger delivers its backlog", func() error {

@@ -62,13 +62,6 @@ func (c *Cluster) Do(cmd *clusterpb.Command) *clusterpb.Result {
 	return result
 }
 
-// UseIncarnations gives later sources and triggers an incarnation, as a leader does. Call it before Node.
-func (c *Cluster) UseIncarnations() {
-	c.t.Helper()
-	names := c.View().FeaturesFor(state.Put(new(clusterpb.Source)))
-	c.Do(&clusterpb.Command{Op: &clusterpb.Command_RequireFeatures{RequireFeatures: &clusterpb.RequireFeatures{Names: names}}})
-}
-
 // Node adds a node with two CPUs and the Go runtime.
 func (c *Cluster) Node(id state.NodeID) {
 	c.t.Helper()

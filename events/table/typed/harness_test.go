@@ -11,6 +11,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/cluster/state/statetest"
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/eventstest"
@@ -152,7 +153,7 @@ func (f *fixture) backfill() {
 // stored counts the stored keys with a prefix, up to 1,000.
 func (f *fixture) stored(prefix string) int {
 	f.t.Helper()
-	page, err := f.broker.Range(f.ctx, &eventspb.RangeRequest{Keyspace: f.key().String(), Prefix: prefix, Max: 1000, KeysOnly: true})
+	page, err := f.broker.Range(f.ctx, &eventspb.RangeRequest{Keyspace: events.SourceName(f.source()), Prefix: prefix, Max: 1000, KeysOnly: true})
 	f.must(err)
 	return len(page.GetItems())
 }

@@ -127,16 +127,6 @@ func nextLayout(stored *eventspb.TableLayout, d Definition, created int64) *even
 // revision. Any backfill begins again. Neither a quota nor a full store refuses such a transaction.
 func (s *Store) replaceLayout(ctx context.Context, t *Table, old, next *eventspb.TableLayout) (uint64, error) {
 	txn := &eventspb.Txn{Conditions: []*eventspb.Condition{t.unchanged()}}
-	if t.Source.GetIncarnation() == 0 && old.GetCreatedUnixMs() != next.GetCreatedUnixMs() {
-		// A table that was created during an upgrade shares its keyspace with its predecessor.
-		txn.Drops = []*eventspb.Drop{{Keyspace: t.keyspace}}
-		if _, err := s.commit(ctx, txn); err != nil {
-			return 0, err
-		}
-		txn = &eventspb.Txn{Conditions: []*eventspb.Condition{hasRevision(t.keyspace, layoutKey, 0)}}
-		old = nil
-	}
-
 	value, err := events.EncodeValue(txn, next)
 	if err != nil {
 		return 0, err

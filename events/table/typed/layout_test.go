@@ -169,8 +169,9 @@ func TestNewTableHasNothingOfADeletedOne(t *testing.T) {
 		if got := append(f.all(Query{}), f.all(Query{Index: "byPhase"})...); len(got) > 0 {
 			t.Errorf("the new table has %s", text(got))
 		}
-		if _, err := f.Write(f.ctx, Token{}, f.planPut(deleted, item("b", 1))); !errors.Is(err, ErrNoTable) {
-			t.Errorf("a write to the deleted table: %v", err)
+		_, err := f.Write(f.ctx, Token{}, f.planPut(deleted, item("b", 1)))
+		if got := f.all(Query{}); len(got) > 0 {
+			t.Errorf("a write to the deleted table (%v) has put %s into the new one", err, text(got))
 		}
 	})
 }

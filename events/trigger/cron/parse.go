@@ -20,9 +20,9 @@ const (
 	weekdayNames = "SUNMONTUEWEDTHUFRISAT"
 )
 
-// HasSeconds reports whether an expression begins with a field for seconds. The other form
+// hasSeconds reports whether an expression begins with a field for seconds. The other form
 // with six fields is AWS's, which always has a question mark.
-func HasSeconds(expr string) bool {
+func hasSeconds(expr string) bool {
 	return len(strings.Fields(expr)) == 6 && !strings.ContainsAny(expr, "?(")
 }
 

@@ -81,10 +81,12 @@ func (w *fixture) lead() (stop func()) {
 	return func() { cancel(); <-ended }
 }
 
+func (w *fixture) queue() string { return eventstest.Stored(w.store.View(), "trigger/default/s") }
+
 // fired returns the scheduled times of the queued events, as hours and minutes.
 func (w *fixture) fired() []string {
 	w.t.Helper()
-	page, err := w.broker.Browse(w.t.Context(), &eventspb.BrowseRequest{Queue: "trigger/default/s", Max: 1000})
+	page, err := w.broker.Browse(w.t.Context(), &eventspb.BrowseRequest{Queue: w.queue(), Max: 1000})
 	if err != nil && !errors.Is(err, events.ErrNotFound) {
 		w.t.Fatal(err)
 	}
@@ -180,7 +182,7 @@ func TestOverlappingRunIsSkipped(t *testing.T) {
 		defer w.lead()()
 		time.Sleep(3*time.Minute + time.Second)
 		w.want("00:01")
-		if _, err := w.broker.Commit(t.Context(), &eventspb.Txn{Purges: []*eventspb.Purge{{Queue: "trigger/default/s"}}}); err != nil {
+		if _, err := w.broker.Commit(t.Context(), &eventspb.Txn{Purges: []*eventspb.Purge{{Queue: w.queue()}}}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)

@@ -75,7 +75,7 @@ func parse(expr string, loc *time.Location) (*Schedule, error) {
 	case "@yearly", "@annually":
 		expr = "0 0 1 1 *"
 	}
-	if HasSeconds(expr) {
+	if hasSeconds(expr) {
 		c, err := parseWithSeconds(expr, loc)
 		return &Schedule{c}, err
 	}

@@ -135,7 +135,7 @@ func TestEventsSayWhatCausedThem(t *testing.T) {
 	t.Parallel()
 	n := open(t)
 	reply := n.must(frame.OpSend, "queue/orders", "one egg", frame.OptionKey, "k", frame.OptionTrace, "00-t", "colour", "brown", events.AttrDepth, "0", events.AttrCaller, "root")
-	works, err := n.plane.Lease(t.Context(), &eventspb.LeaseRequest{Queue: "queue/shop/orders", Max: 1, WaitMs: 20_000})
+	works, err := n.plane.Lease(t.Context(), &eventspb.LeaseRequest{Queue: eventstest.Stored(n.store.View(), "queue/shop/orders"), Max: 1, WaitMs: 20_000})
 	if err != nil || len(works) != 1 {
 		t.Fatalf("got %d batches, %v", len(works), err)
 	}
@@ -148,7 +148,7 @@ func TestEventsSayWhatCausedThem(t *testing.T) {
 		t.Errorf("attributes (-want +got):\n%s", diff)
 	}
 	n.must(frame.OpPut, "table/totals/egg", "1")
-	changes, err := n.plane.Read(t.Context(), &eventspb.ReadRequest{Stream: "table/shop/totals", Max: 1})
+	changes, err := n.plane.Read(t.Context(), &eventspb.ReadRequest{Stream: eventstest.Stored(n.store.View(), "table/shop/totals"), Max: 1})
 	if err != nil || len(changes.GetRecords()) != 1 || changes.GetRecords()[0].GetMessage().GetAttributes()[events.AttrDepth] != "4" {
 		t.Errorf("the change of a table: %v, %v", changes, err)
 	}
@@ -285,7 +285,7 @@ func TestItemsGetTheDefaultTTLOfTheirTable(t *testing.T) {
 	n.must(frame.OpPut, "table/sessions/default", "v")
 	n.must(frame.OpPut, "table/sessions/forever", "v", frame.OptionTTL, "0")
 	for key, expires := range map[string]bool{"default": true, "forever": false} {
-		item, err := n.cfg.Tables.Get(t.Context(), table.Table{App: "shop", Name: "sessions"}, key)
+		item, err := n.cfg.Tables.Get(t.Context(), table.Of(n.store.View().Source(state.SourceKey{Kind: state.TableSource, App: "shop", Name: "sessions"})), key)
 		if err != nil || (item.GetExpiresUnixMs() != 0) != expires {
 			t.Errorf("%s: got %v, %v", key, item, err)
 		}

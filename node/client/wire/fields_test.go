@@ -17,7 +17,7 @@ func TestFieldsSurviveTheHeader(t *testing.T) {
 func TestKeepUnknown(t *testing.T) {
 	t.Parallel()
 	windows := func(all ...Provision) FunctionSpec { return FunctionSpec{Provisioned: all} }
-	dependencies := func(b Blob) FunctionSpec { return FunctionSpec{Artifacts: []Artifact{{Dependencies: &b}}} }
+	image := func(i Image) FunctionSpec { return FunctionSpec{Artifacts: []Artifact{{Image: &i}}} }
 	for _, c := range []struct {
 		name, header     string
 		in, stored, want FunctionSpec
@@ -38,8 +38,8 @@ func TestKeepUnknown(t *testing.T) {
 			want:   windows(Provision{Count: 9}, Provision{Count: 1, Days: "mon"}, Provision{Count: 1, Days: "tue"}),
 		},
 		{
-			name: "behind a pointer", header: "FunctionSpec=artifacts;Artifact=dependencies;Blob=digest",
-			in: dependencies(Blob{Digest: "d"}), stored: dependencies(Blob{Digest: "d", Size: 1}), want: dependencies(Blob{Digest: "d", Size: 1}),
+			name: "behind a pointer", header: "FunctionSpec=artifacts;Artifact=image;Image=layers",
+			in: image(Image{}), stored: image(Image{Reference: "r"}), want: image(Image{Reference: "r"}),
 		},
 	} {
 		app := func(f FunctionSpec) AppSpec {

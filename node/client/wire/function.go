@@ -20,9 +20,8 @@ type Artifact struct {
 	Size   uint64 `json:"size"`
 	// Image is set for a container image. Digest is then that of its OCI configuration.
 	Image *Image `json:"image,omitempty"`
-	// Dependencies is a second zip, which nodes unpack together with the code. Upload both with their digests.
-	Dependencies *Blob `json:"dependencies,omitempty"`
-	// Parts replaces Dependencies if there are several such zips, up to 127. No file may be in two of them.
+	// Parts are further zips, up to 127, which nodes unpack together with the code. Upload each with its digest.
+	// No file may be in two of them.
 	Parts []Blob `json:"parts,omitempty"`
 }
 

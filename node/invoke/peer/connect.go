@@ -27,30 +27,27 @@ func (l *Link) greeting() *frame.Greeting {
 	return &frame.Greeting{
 		MinVersion: versionLeast, MaxVersion: versionGreatest,
 		Window: frame.DefaultWindow, MaxBody: uint64(l.cfg.BodyMax), Agent: "covey-node",
-		Attributes: frame.Attributes{{Name: frame.InputAttribute, Value: "1"}},
 	}
 }
 
 // negotiate parses the peer's HELLO and checks that both nodes support a version.
-func negotiate(head []byte) (*frame.Greeting, error) {
+func negotiate(head []byte) error {
 	g := new(frame.Greeting)
 	if err := g.Parse(head); err != nil {
-		return nil, fmt.Errorf("read HELLO: %w", err)
+		return fmt.Errorf("read HELLO: %w", err)
 	}
 	version := min(g.MaxVersion, versionGreatest)
 	if version < max(g.MinVersion, versionLeast) {
-		return nil, fmt.Errorf("peer speaks link versions %d to %d, this node %d to %d",
+		return fmt.Errorf("peer speaks link versions %d to %d, this node %d to %d",
 			g.MinVersion, g.MaxVersion, versionLeast, versionGreatest)
 	}
-	return g, nil
+	return nil
 }
 
 // conn is an outbound connection.
 type conn struct {
 	*frame.Session
 	draining atomic.Bool
-	// takesInputs is set by the HELLO of a peer that understands callHasInput.
-	takesInputs atomic.Bool
 	// closing is set when an idle connection is closing and takes no more calls.
 	closing atomic.Bool
 	greeted chan struct{}
@@ -127,11 +124,9 @@ func (p *peer) serve(in *frame.Incoming) {
 func (p *peer) control(c *conn, h frame.Header, payload []byte) error {
 	switch h.Type {
 	case frame.Hello:
-		hello, err := negotiate(payload[:h.Head])
-		if err != nil {
+		if err := negotiate(payload[:h.Head]); err != nil {
 			return err
 		}
-		c.takesInputs.Store(hello.Attributes.Get(frame.InputAttribute) != "")
 		select {
 		case <-c.greeted:
 			return fmt.Errorf("%w: second HELLO", frame.ErrProtocol)

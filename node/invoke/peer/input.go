@@ -18,9 +18,6 @@ const pieceSize = sha256.Size + 8
 // maxInput keeps sums of sizes from overflowing, which would pass the check for disk space.
 const maxInput = 1 << 47
 
-// errOldPeer refuses a call that the peer would run with the list as its payload.
-var errOldPeer = fmt.Errorf("the node's release is too old for a payload of this size; upgrade it: %w", ErrNotStarted)
-
 // bodyOf returns the body of a call's frame.
 func bodyOf(call *plugins.Call) []byte {
 	if call.Input == nil {

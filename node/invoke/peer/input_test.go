@@ -39,40 +39,6 @@ func TestInputCrossesTheLinkByReference(t *testing.T) {
 	reply.Release()
 }
 
-func TestOlderPeerGetsNoCallWithAnInput(t *testing.T) {
-	t.Parallel()
-	n := newNetwork()
-	listener, err := n.listen(t, "old")
-	if err != nil {
-		t.Fatal(err)
-	}
-	ended := make(chan struct{})
-	t.Cleanup(func() { _ = listener.Close(); <-ended })
-	go func() {
-		defer close(ended)
-		conn, err := listener.Accept()
-		if err != nil {
-			return
-		}
-		_, _ = peerID(conn)
-		session := frame.NewSession(conn, frame.SessionConfig{
-			Control: func(frame.Header, []byte) error { return nil },
-			Handler: func(in *frame.Incoming) {
-				if in.Type() == frame.InvokeCall {
-					t.Error("the older peer got the call")
-				}
-				_ = in.Reply(frame.HostReply, nil, nil)
-			},
-		})
-		_ = session.Send(frame.Hello, &frame.Greeting{MinVersion: 1, MaxVersion: 1, Window: frame.DefaultWindow}, nil)
-		_ = session.Run()
-	}()
-	link := n.start(t, "a", echo, func(cfg *Config) { cfg.Conns = 1 })
-	if _, err := link.Call(t.Context(), "old", callWithInput()); !errors.Is(err, errOldPeer) || !errors.Is(err, ErrNotStarted) {
-		t.Errorf("got %v, want a refusal", err)
-	}
-}
-
 func TestPiecesWhoseSumOverflowsAreRefused(t *testing.T) {
 	t.Parallel()
 	sent := &plugins.Call{Input: &plugins.Input{Pieces: []plugins.Piece{{Bytes: 64 << 20}, {Bytes: math.MaxInt64}}}}

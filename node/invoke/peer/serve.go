@@ -33,7 +33,7 @@ func (l *Link) serve(ctx context.Context, conn net.Conn) {
 			if h.Type != frame.Hello {
 				return nil
 			}
-			if _, err := negotiate(payload[:h.Head]); err != nil {
+			if err := negotiate(payload[:h.Head]); err != nil {
 				return err
 			}
 			session.Admit()

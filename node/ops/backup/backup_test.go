@@ -31,7 +31,7 @@ func archive(t *testing.T, failure error, contents ...string) ([]byte, error) {
 	var snapshot, b bytes.Buffer
 	sum := crc32.NewIEEE()
 	out := tar.NewWriter(io.MultiWriter(&b, sum))
-	if err := errors.Join(state.New().View().Snapshot(&snapshot), addBytes(out, entryFormat, []byte("1\n")), addBytes(out, entryState, snapshot.Bytes())); err != nil {
+	if err := errors.Join(state.New().View().Snapshot(&snapshot), addBytes(out, entryFormat, fmt.Appendln(nil, format)), addBytes(out, entryState, snapshot.Bytes())); err != nil {
 		t.Fatal(err)
 	}
 	var digests []blob.Digest
@@ -184,18 +184,6 @@ func TestDirectoryLeavesTheNodeItsDisk(t *testing.T) {
 	}
 }
 
-func TestNewerFormatIsNotReportedAsDamage(t *testing.T) {
-	t.Parallel()
-	var b bytes.Buffer
-	if err := addBytes(tar.NewWriter(&b), entryFormat, []byte("99\n")); err != nil {
-		t.Fatal(err)
-	}
-	_, err := Verify(&b, nil)
-	if err == nil || errors.Is(err, ErrIncomplete) || !strings.Contains(err.Error(), "format 99") {
-		t.Errorf("got %v, want an error that names the format", err)
-	}
-}
-
 func TestDownloadFailsWhereverItIsCut(t *testing.T) {
 	t.Parallel()
 	whole, err := archive(t, nil, "one")
@@ -219,5 +207,19 @@ func TestDownloadFailsWhereverItIsCut(t *testing.T) {
 	}
 	if err := download(bytes.Replace(whole, []byte("one"), []byte("two"), 1)); !errors.Is(err, ErrIncomplete) {
 		t.Errorf("with a changed blob: got %v", err)
+	}
+}
+
+func TestAnotherFormatIsNotReportedAsDamage(t *testing.T) {
+	t.Parallel()
+	for _, other := range []string{"1", "99"} {
+		var b bytes.Buffer
+		if err := addBytes(tar.NewWriter(&b), entryFormat, []byte(other+"\n")); err != nil {
+			t.Fatal(err)
+		}
+		_, err := Verify(&b, nil)
+		if err == nil || errors.Is(err, ErrIncomplete) || !strings.Contains(err.Error(), "has format "+other) {
+			t.Errorf("got %v, want an error that names the format", err)
+		}
 	}
 }

@@ -53,7 +53,7 @@ func archiveEvents(t *testing.T, sent []byte, verifying func(scratch *os.File)) 
 	var snapshot, b bytes.Buffer
 	sum := crc32.NewIEEE()
 	out := tar.NewWriter(io.MultiWriter(&b, sum))
-	check(t, state.New().View().Snapshot(&snapshot), addBytes(out, entryFormat, []byte("1\n")), addBytes(out, entryState, snapshot.Bytes()))
+	check(t, state.New().View().Snapshot(&snapshot), addBytes(out, entryFormat, fmt.Appendln(nil, format)), addBytes(out, entryState, snapshot.Bytes()))
 	fetch := func(w io.Writer) error { _, err := w.Write(sent); return err }
 	var referenced []string
 	if err := addEvents(out, scratch, fetch, func(hex string) {

@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"strings"
 	"syscall"
@@ -34,7 +35,7 @@ func TestRestoreWithoutSpaceSaysWhatToDo(t *testing.T) {
 	for size, want := range map[int64]error{1 << 61: errdefs.ErrDiskFull, 100: syscall.ENOSPC} {
 		var snapshot, b bytes.Buffer
 		out := tar.NewWriter(&b)
-		check(t, state.New().View().Snapshot(&snapshot), addBytes(out, entryFormat, []byte("1\n")), addBytes(out, entryState, snapshot.Bytes()))
+		check(t, state.New().View().Snapshot(&snapshot), addBytes(out, entryFormat, fmt.Appendln(nil, format)), addBytes(out, entryState, snapshot.Bytes()))
 		check(t, out.WriteHeader(&tar.Header{Name: entryEvents, Size: size}))
 		err := restoreInto(t, t.TempDir(), io.MultiReader(&b, iotest.ErrReader(syscall.ENOSPC)))
 		if !errors.Is(err, want) || !strings.Contains(err.Error(), "larger disk") {

@@ -135,7 +135,7 @@ func read(from io.Reader, to sink) (*Contents, error) {
 	}
 }
 
-// readFormat reads the first entry, so that a newer backup is not mistaken for a damaged one.
+// readFormat reads the first entry, so that a backup of another format is not mistaken for a damaged one.
 func readFormat(in *tar.Reader) error {
 	if head, err := in.Next(); err != nil || head.Name != entryFormat {
 		return fmt.Errorf("this is not a backup: %w", errors.Join(ErrIncomplete, err))
@@ -146,6 +146,9 @@ func readFormat(in *tar.Reader) error {
 	}
 	if found > format {
 		return fmt.Errorf("the backup has format %d, and this build reads up to %d; use the release that wrote it, or a later one", found, format)
+	}
+	if found < oldestFormat {
+		return fmt.Errorf("the backup has format %d, from before the first release, and this build needs format %d; use the build that wrote it", found, oldestFormat)
 	}
 	return nil
 }

@@ -3,7 +3,6 @@ package usage
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -43,15 +42,15 @@ type Hour struct {
 	Boot uint64 `json:"boot"`
 	// Start is the hour's start in seconds since 1970.
 	Start int64 `json:"hour"`
-	// Seconds is its length. An older build's journal has 0, for an hour.
-	Seconds int64 `json:"seconds,omitempty"`
+	// Seconds is its length.
+	Seconds int64 `json:"seconds"`
 	Rows    []Row `json:"rows"`
 	// SentBy is the ephemeral node that may have committed it, if any.
 	SentBy state.NodeID `json:"sent_by,omitempty"`
 }
 
 // Seq increases with each hour of one boot.
-func (h Hour) Seq() uint64 { return uint64(h.Start / cmp.Or(h.Seconds, 3600)) }
+func (h Hour) Seq() uint64 { return uint64(h.Start / max(h.Seconds, 1)) }
 
 // Config configures a Journal.
 type Config struct {
