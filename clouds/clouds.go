@@ -15,7 +15,7 @@ import (
 
 // cloud is what one platform adds to Covey. Every field is optional.
 type cloud struct {
-	// configure adds its services to a node.
+	// configure adds its part to a node.
 	configure func(*node.Config)
 	// builder recognizes and packages its projects.
 	builder func() builder.Cloud
@@ -28,12 +28,12 @@ type cloud struct {
 func all() []cloud {
 	return []cloud{
 		{configure: aws.Configure},
-		{builder: cloudflare.Builder, name: cloudflare.Name, checkName: cloudflare.CheckName},
+		{configure: cloudflare.Configure, builder: cloudflare.Builder, name: cloudflare.Name, checkName: cloudflare.CheckName},
 		{builder: azure.Builder},
 	}
 }
 
-// NodeConfig returns [node.DefaultConfig] with the services of all platforms.
+// NodeConfig returns [node.DefaultConfig] with the parts of all platforms.
 func NodeConfig() node.Config {
 	cfg := node.DefaultConfig()
 	for _, c := range all() {

@@ -72,12 +72,16 @@ type Config struct {
 	// was created, or 0 if it does not exist or the version belongs to an earlier one. Version 0
 	// matches any. It must not block. If it is nil, all functions exist.
 	Created func(Key) int64
-	// IsLive reports whether a version with Spec.OwnsData is its function's live one. It runs under a lock, so it must be
+	// IsLive reports whether a version with Spec.SingleVersion is its function's live one. It runs under a lock, so it must be
 	// fast and must not call the executor. If it is nil, all are.
 	IsLive func(Key) bool
 	// OnLog receives each line that an instance adds to its log, with the traceparent of the
 	// line's call, if any. It must not block. Optional.
 	OnLog func(source logs.Source, line logs.Line, trace string)
+	// NewLogFilter is [logs.Config.NewFilter]. Optional.
+	NewLogFilter func() logs.Filter
+	// Advise returns a line to append to the text of a function's error or failed start, or "". It must be fast. Optional.
+	Advise func(text string) string
 
 	// Memory bounds what all instances use together, in bytes. The default is 80% of the machine's
 	// memory or of the daemon's cgroup limit. Too low a value evicts instances early and refuses
@@ -149,7 +153,7 @@ func (k Key) String() string {
 }
 
 // Spec describes how to run a version on this node. Queue, Max, Min and Warm are this node's
-// shares and may differ between calls, as may Estimate, Network, Base, SDK and Revision; the other fields are fixed for a
+// shares and may differ between calls, as may Estimate, Network, Base, SharedLayer and Revision; the other fields are fixed for a
 // version. A Spec must not be modified after it is passed to the executor.
 type Spec struct {
 	Key
@@ -168,8 +172,8 @@ type Spec struct {
 	Parts []string
 	// Base is the managed runtime, if there is one. The executor gracefully replaces instances that have another.
 	Base runtimes.Base
-	// SDK identifies the archive of AWS's SDKs that new instances get. It may be empty.
-	SDK string
+	// SharedLayer identifies the archive of the cluster's packages that new instances get. It may be empty.
+	SharedLayer string
 
 	// Memory is each instance's limit in bytes.
 	Memory int64
@@ -193,8 +197,9 @@ type Spec struct {
 	Health, HealthHost string
 	// Sessions means that clients depend on the memory of particular instances.
 	Sessions bool
-	// OwnsData means that instances run code for their siblings, until they have handed their data over.
-	OwnsData bool
+	// SingleVersion means that the version may run only while it is live. Its instances run code for their siblings,
+	// until they have handed their data over.
+	SingleVersion bool
 	// Live means that an alias or a trigger leads to the version, and Replaced that a deploy or a
 	// rollback has passed over it. Both can change.
 	Live, Replaced bool

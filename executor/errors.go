@@ -3,7 +3,6 @@ package executor
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"strings"
 	"time"
 
@@ -59,17 +58,6 @@ func (e *Executor) noMemory(n int64) error {
 // timeoutError returns the plugins.ErrTimeout of a call of spec's version.
 func timeoutError(spec *Spec) error {
 	return fmt.Errorf("%w after %v; deploy with a higher --timeout or make the function faster", plugins.ErrTimeout, spec.Timeout)
-}
-
-// missingSDK matches how Python and Node.js report that one of AWS's SDKs is missing.
-var missingSDK = regexp.MustCompile(`No module named '(boto3|botocore)'|Cannot find (module|package) '(aws-sdk|@aws-sdk/)`)
-
-// sdkAdvice returns a line to append to an error that reports a missing AWS SDK, or "".
-func sdkAdvice(text string) string {
-	if !strings.Contains(text, "module") && !strings.Contains(text, "package") || !missingSDK.MatchString(text) {
-		return ""
-	}
-	return "\nAWS Lambda provides this package. To provide it to all functions of this cluster, see `covey runtime aws-sdk install --help`."
 }
 
 // StartError is returned to calls that were waiting for an instance that failed to
@@ -156,3 +144,11 @@ func (e *CrashLoopError) Error() string {
 
 // Unwrap returns plugins.ErrNotStarted.
 func (e *CrashLoopError) Unwrap() error { return plugins.ErrNotStarted }
+
+// advice returns what Config.Advise adds to a function's error.
+func (e *Executor) advice(text string) string {
+	if e.cfg.Advise == nil {
+		return ""
+	}
+	return e.cfg.Advise(text)
+}

@@ -418,12 +418,12 @@ func (e *Executor) CheckBase(ctx context.Context, base runtimes.Base) (version s
 	return e.hosts.CheckBase(ctx, base)
 }
 
-// PrepareSDK fetches, unpacks and compiles the archive that Spec.SDK will name.
-func (e *Executor) PrepareSDK(ctx context.Context, digest string) error {
+// PrepareSharedLayer fetches, unpacks and compiles the archive that Spec.SharedLayer will name.
+func (e *Executor) PrepareSharedLayer(ctx context.Context, digest string) error {
 	if e.hosts == nil {
 		return nil
 	}
-	return e.hosts.PrepareSDK(ctx, digest)
+	return e.hosts.PrepareSharedLayer(ctx, digest)
 }
 
 // Running returns the number of calls that run or wait on this node's instances.

@@ -13,7 +13,7 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// This file is about versions with Spec.OwnsData. Their instances run code for their siblings, so taking one out of
+// This file is about versions with Spec.SingleVersion. Their instances run code for their siblings, so taking one out of
 // service is not enough to end its code. See docs/adr/0118-one-running-version.md.
 
 // minHandover is the least time that a handover gets. The engine always takes five seconds.
@@ -73,7 +73,7 @@ func (e *Executor) HandOver(app, function string) (owners []Key) {
 // have brought an older spec.
 func (p *pool) sidelined() bool {
 	spec := p.spec.Load()
-	return spec.OwnsData && !spec.Provisional && !p.e.cfg.IsLive(p.key)
+	return spec.SingleVersion && !spec.Provisional && !p.e.cfg.IsLive(p.key)
 }
 
 // barredLocked reports whether the version is sidelined, and no deploy has asked for it lately.

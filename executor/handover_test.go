@@ -15,7 +15,7 @@ import (
 
 func ownsData(s *Spec) {
 	s.Runtime = runtimeinfo.Workerd
-	s.OwnsData = true
+	s.SingleVersion = true
 	s.Concurrency = 100
 	s.Timeout = 15 * time.Minute
 	s.StopTimeout = 30 * time.Second
@@ -148,7 +148,7 @@ func TestBlockedServerIsReplacedBeforeItsTimeout(t *testing.T) {
 				l.health = defaultHealth()
 				l.hung = func(context.Context, time.Time) bool { return blocked }
 			}, func(t *testing.T, r *rig) {
-				outcome := r.longCall(t, testSpec(ownsData, func(s *Spec) { s.Runtime, s.OwnsData = runtimeinfo.HTTP, false }))
+				outcome := r.longCall(t, testSpec(ownsData, func(s *Spec) { s.Runtime, s.SingleVersion = runtimeinfo.HTTP, false }))
 				time.Sleep(time.Minute)
 				if started := len(r.l.instances()); (started == 2) != blocked {
 					t.Errorf("%d instances have started", started)
@@ -167,7 +167,7 @@ func TestBlockedWorkersDoNotPileUp(t *testing.T) {
 		l.health = defaultHealth()
 		l.hung = func(context.Context, time.Time) bool { return true }
 	}, func(t *testing.T, r *rig) {
-		spec := testSpec(ownsData, func(s *Spec) { s.OwnsData = false })
+		spec := testSpec(ownsData, func(s *Spec) { s.SingleVersion = false })
 		var outcomes []<-chan error
 		for range 5 {
 			outcomes = append(outcomes, r.longCall(t, spec))

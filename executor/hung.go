@@ -19,7 +19,7 @@ const reasonBlocked = "it was blocked"
 type stall struct{ since time.Time }
 
 // replaceIfBlocked replaces a web server that has stalled and fails a probe. The server may only be computing,
-// so its calls keep their timeout. A Worker gets that for only one instance at a time.
+// so its calls keep their timeout. With QuickRequests, that holds for only one instance at a time.
 func (in *instance) replaceIfBlocked(ctx context.Context, s *stall) {
 	if in.hung == nil || in.spec.Sessions { // a slow page must not cost the sessions
 		return
@@ -27,7 +27,7 @@ func (in *instance) replaceIfBlocked(ctx context.Context, s *stall) {
 	p := in.p
 	p.mu.Lock()
 	working := in.State() == scale.StateReady && in.Busy() > in.LongLived()
-	blocksOthers := working && (p.concurrency() > 1 || in.spec.OwnsData)
+	blocksOthers := working && (p.concurrency() > 1 || in.spec.SingleVersion)
 	finished := in.lastUsed.After(s.since)
 	p.mu.Unlock()
 	if !blocksOthers {
@@ -49,10 +49,10 @@ func (in *instance) replaceIfBlocked(ctx context.Context, s *stall) {
 	if in.State() == scale.StateReady && p.closed == nil {
 		in.log.Platform(fmt.Sprintf("starting a replacement, because the server has finished no request for %v, and answers no probe", probeAfter))
 		p.replaceLocked(in, reasonBlocked, time.Now())
-		// Workers have a long timeout, so a visitor who finds an endless loop could leave a spinning instance
+		// Such a runtime has a long timeout, so a visitor who finds an endless loop could leave a spinning instance
 		// each minute. One with state needs no kill here, because its handover has a time limit.
-		statelessWorker := in.spec.traits().Wrangler && !in.spec.OwnsData
-		if statelessWorker && p.keepsBlockedLocked() {
+		killable := in.spec.traits().QuickRequests && !in.spec.SingleVersion
+		if killable && p.keepsBlockedLocked() {
 			in.stopLocked(stop{when: killNow, reason: "it was blocked, and so is an earlier instance; look for an endless loop"})
 		}
 	}

@@ -134,7 +134,7 @@ type instance struct {
 	exit   *Exit         // set before dead is closed; nil if the process never ran
 
 	sharing   *sharing               // nil if it runs one call at a time; set before it is ready
-	handover  *handover              // nil without Spec.OwnsData
+	handover  *handover              // nil without Spec.SingleVersion
 	woken     chan struct{}          // tells the supervisor that the instance has had a call
 	charged   atomic.Int64           // bytes of the memory budget; once it is ready, written under p.mu
 	modelHost atomic.Pointer[string] // see noteLookup

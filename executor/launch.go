@@ -80,7 +80,7 @@ func (l *processLauncher) hold(ctx context.Context, spec *Spec) (release func(),
 func (s *Spec) function() runtimes.Function {
 	return runtimes.Function{
 		App: s.App, Runtime: s.Runtime, Digest: s.Digest, Handler: s.Handler, Image: s.Image, Parts: s.Parts,
-		Base: s.Base, SDK: s.SDK, Memory: s.Memory, Scratch: s.Scratch,
+		Base: s.Base, SharedLayer: s.SharedLayer, Memory: s.Memory, Scratch: s.Scratch,
 	}
 }
 
@@ -303,8 +303,8 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 	if spec.Extension > 0 { // the runtimes then let the node hold steps; see events/durable
 		setup.Env = append(setup.Env, frame.Attribute{Name: "COVEY_DURABLE", Value: "1"})
 	}
-	if h.SDK != "" {
-		setup.Env = append(setup.Env, frame.Attribute{Name: frame.EnvProvidedDir, Value: h.SDK})
+	if h.SharedLayer != "" {
+		setup.Env = append(setup.Env, frame.Attribute{Name: frame.EnvProvidedDir, Value: h.SharedLayer})
 	}
 	return &spawned{process: h.Process, conn: h.Conn, setup: setup, release: h.Release, fetch: h.Fetched, spawn: h.Spawned}, nil
 }

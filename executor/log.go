@@ -13,6 +13,7 @@ import (
 func openLogs(cfg Config) (*logs.Store, error) {
 	return logs.Open(logs.Config{
 		Dir: filepath.Join(cfg.DataDir, "logs"), Bytes: cfg.LogBytes, Clock: cfg.Clock, Logger: cfg.Logger, OnLine: cfg.OnLog,
+		NewFilter: cfg.NewLogFilter,
 		Created: func(s logs.Source) int64 {
 			return cfg.Created(Key{App: s.App, Function: s.Function, Version: s.Version})
 		},

@@ -109,7 +109,7 @@ func (l *functionLimiter) enter(ctx context.Context, spec *Spec, req *plugins.Ca
 	l.waiting.Store(int32(len(l.queue)))
 	l.bytes += payload
 	l.mu.Unlock()
-	limit := scale.Limits{Timeout: spec.Timeout, QuickRequests: spec.traits().Wrangler}.QueueWait()
+	limit := scale.Limits{Timeout: spec.Timeout, QuickRequests: spec.traits().QuickRequests}.QueueWait()
 	if req.Backlog { // its caller's timeout bounds the wait
 		limit = max(limit, maxDrain)
 	}

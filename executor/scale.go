@@ -27,8 +27,8 @@ func (p *pool) limitsLocked(now time.Time) scale.Limits {
 	spec := p.spec.Load()
 	l := scale.Limits{
 		CPUs: p.e.cfg.CPUs, Share: p.e.shareOf(p.key.App), Concurrency: p.concurrency(), Max: spec.Max, Queue: spec.Queue, Timeout: spec.Timeout,
-		Estimate: spec.Estimate, Evicts: p.e.prewarming.unused.Load() < p.profile.expected.Load(), Leases: spec.traits().CachesDatabases,
-		QuickRequests: spec.traits().Wrangler,
+		Estimate: spec.Estimate, Evicts: p.e.prewarming.unused.Load() < p.profile.expected.Load(), Leases: spec.traits().HoldsLeases,
+		QuickRequests: spec.traits().QuickRequests,
 	}
 	if !p.unwanted {
 		l.Min = p.minInstancesLocked(now)

@@ -102,7 +102,7 @@ func (p *pool) superviseLocked(spec *Spec, s startup) *instance {
 		hurry:    make(chan struct{}, 1),
 		woken:    make(chan struct{}, 1),
 	}
-	if spec.OwnsData {
+	if spec.SingleVersion {
 		in.handover = newHandover()
 	}
 	in.ctx, in.cancel = context.WithCancel(e.ctx)
@@ -317,7 +317,7 @@ func (in *instance) startFailed(err error) error {
 		}
 	}
 	cause.Download = cmp.Or(in.lookedUp(), modelHostIn(cause.Reason+cause.Log))
-	advice := sdkAdvice(cause.Reason + cause.Log)
+	advice := p.e.advice(cause.Reason + cause.Log)
 	cause.Reason = cause.Reason + advice
 	message = message + advice
 	p.mu.Lock()

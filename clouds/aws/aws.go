@@ -19,8 +19,11 @@ import (
 	"github.com/covey-dev/covey/node/api/aws"
 )
 
-// Configure makes a node serve the APIs.
-func Configure(cfg *node.Config) { cfg.AWSServices = services }
+// Configure makes a node serve the APIs, and say how to provide the SDKs to a function that lacks them.
+func Configure(cfg *node.Config) {
+	cfg.AWSServices = services
+	cfg.Advise = sdkAdvice
+}
 
 func services(b node.Backends) []*aws.Service {
 	return []*aws.Service{

@@ -151,7 +151,7 @@ type Command struct {
 	//	*Command_RequireFeatures
 	//	*Command_PutReservations
 	//	*Command_PutNetworkRules
-	//	*Command_PutAwsSdk
+	//	*Command_PutSharedLayer
 	//	*Command_UseBlobStore
 	//	*Command_RecordCollection
 	//	*Command_PutAdvisories
@@ -450,10 +450,10 @@ func (x *Command) GetPutNetworkRules() *NetworkRules {
 	return nil
 }
 
-func (x *Command) GetPutAwsSdk() *AwsSdk {
+func (x *Command) GetPutSharedLayer() *SharedLayer {
 	if x != nil {
-		if x, ok := x.Op.(*Command_PutAwsSdk); ok {
-			return x.PutAwsSdk
+		if x, ok := x.Op.(*Command_PutSharedLayer); ok {
+			return x.PutSharedLayer
 		}
 	}
 	return nil
@@ -696,9 +696,9 @@ type Command_PutNetworkRules struct {
 	PutNetworkRules *NetworkRules `protobuf:"bytes,60,opt,name=put_network_rules,json=putNetworkRules,proto3,oneof"`
 }
 
-type Command_PutAwsSdk struct {
+type Command_PutSharedLayer struct {
 	// Replaces or removes the SDKs.
-	PutAwsSdk *AwsSdk `protobuf:"bytes,61,opt,name=put_aws_sdk,json=putAwsSdk,proto3,oneof"`
+	PutSharedLayer *SharedLayer `protobuf:"bytes,61,opt,name=put_shared_layer,json=putSharedLayer,proto3,oneof"`
 }
 
 type Command_UseBlobStore struct {
@@ -811,7 +811,7 @@ func (*Command_PutReservations) isCommand_Op() {}
 
 func (*Command_PutNetworkRules) isCommand_Op() {}
 
-func (*Command_PutAwsSdk) isCommand_Op() {}
+func (*Command_PutSharedLayer) isCommand_Op() {}
 
 func (*Command_UseBlobStore) isCommand_Op() {}
 
@@ -3447,7 +3447,7 @@ var File_cluster_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1dcluster/clusterpb/model.proto\x1a cluster/clusterpb/resource.proto\"\x89\x17\n" +
+	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\"cluster/clusterpb/advisories.proto\x1a\x1dcluster/clusterpb/audit.proto\x1a\x1dcluster/clusterpb/model.proto\x1a cluster/clusterpb/resource.proto\"\x98\x17\n" +
 	"\aCommand\x12 \n" +
 	"\ftime_unix_ms\x18\x02 \x01(\x03R\n" +
 	"timeUnixMs\x12\"\n" +
@@ -3480,8 +3480,8 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\frecord_audit\x18\xab\x01 \x01(\v2\x1d.covey.cluster.v1.RecordAuditH\x00R\vrecordAudit\x12N\n" +
 	"\x10require_features\x18\" \x01(\v2!.covey.cluster.v1.RequireFeaturesH\x00R\x0frequireFeatures\x12N\n" +
 	"\x10put_reservations\x18! \x01(\v2!.covey.cluster.v1.PutReservationsH\x00R\x0fputReservations\x12L\n" +
-	"\x11put_network_rules\x18< \x01(\v2\x1e.covey.cluster.v1.NetworkRulesH\x00R\x0fputNetworkRules\x12:\n" +
-	"\vput_aws_sdk\x18= \x01(\v2\x18.covey.cluster.v1.AwsSdkH\x00R\tputAwsSdk\x12D\n" +
+	"\x11put_network_rules\x18< \x01(\v2\x1e.covey.cluster.v1.NetworkRulesH\x00R\x0fputNetworkRules\x12I\n" +
+	"\x10put_shared_layer\x18= \x01(\v2\x1d.covey.cluster.v1.SharedLayerH\x00R\x0eputSharedLayer\x12D\n" +
 	"\x0euse_blob_store\x18\xdc\x01 \x01(\v2\x1b.covey.cluster.v1.BlobStoreH\x00R\fuseBlobStore\x12R\n" +
 	"\x11record_collection\x18\xdd\x01 \x01(\v2\".covey.cluster.v1.RecordCollectionH\x00R\x10recordCollection\x12F\n" +
 	"\x0eput_advisories\x18\x96\x01 \x01(\v2\x1c.covey.cluster.v1.AdvisoriesH\x00R\rputAdvisories\x12J\n" +
@@ -3773,7 +3773,7 @@ var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(*Actor)(nil),             // 41: covey.cluster.v1.Actor
 	(*RecordAudit)(nil),       // 42: covey.cluster.v1.RecordAudit
 	(*NetworkRules)(nil),      // 43: covey.cluster.v1.NetworkRules
-	(*AwsSdk)(nil),            // 44: covey.cluster.v1.AwsSdk
+	(*SharedLayer)(nil),       // 44: covey.cluster.v1.SharedLayer
 	(*BlobStore)(nil),         // 45: covey.cluster.v1.BlobStore
 	(*Advisories)(nil),        // 46: covey.cluster.v1.Advisories
 	(*Authority)(nil),         // 47: covey.cluster.v1.Authority
@@ -3818,7 +3818,7 @@ var file_cluster_clusterpb_command_proto_depIdxs = []int32{
 	36, // 21: covey.cluster.v1.Command.require_features:type_name -> covey.cluster.v1.RequireFeatures
 	19, // 22: covey.cluster.v1.Command.put_reservations:type_name -> covey.cluster.v1.PutReservations
 	43, // 23: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
-	44, // 24: covey.cluster.v1.Command.put_aws_sdk:type_name -> covey.cluster.v1.AwsSdk
+	44, // 24: covey.cluster.v1.Command.put_shared_layer:type_name -> covey.cluster.v1.SharedLayer
 	45, // 25: covey.cluster.v1.Command.use_blob_store:type_name -> covey.cluster.v1.BlobStore
 	39, // 26: covey.cluster.v1.Command.record_collection:type_name -> covey.cluster.v1.RecordCollection
 	46, // 27: covey.cluster.v1.Command.put_advisories:type_name -> covey.cluster.v1.Advisories
@@ -3898,7 +3898,7 @@ func file_cluster_clusterpb_command_proto_init() {
 		(*Command_RequireFeatures)(nil),
 		(*Command_PutReservations)(nil),
 		(*Command_PutNetworkRules)(nil),
-		(*Command_PutAwsSdk)(nil),
+		(*Command_PutSharedLayer)(nil),
 		(*Command_UseBlobStore)(nil),
 		(*Command_RecordCollection)(nil),
 		(*Command_PutAdvisories)(nil),

@@ -45,8 +45,8 @@ type Source struct {
 	DelayMs uint64 `protobuf:"varint,8,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
 	// Queues: the tags that clients of the SQS API have set, and those of their attributes
 	// that have no field here.
-	Tags          map[string]string `protobuf:"bytes,120,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	SqsAttributes map[string]string `protobuf:"bytes,121,rep,name=sqs_attributes,json=sqsAttributes,proto3" json:"sqs_attributes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Tags             map[string]string `protobuf:"bytes,120,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	ClientAttributes map[string]string `protobuf:"bytes,121,rep,name=client_attributes,json=clientAttributes,proto3" json:"client_attributes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Queues and tables: the app's functions may change and delete it.
 	CreatedByFunction bool `protobuf:"varint,122,opt,name=created_by_function,json=createdByFunction,proto3" json:"created_by_function,omitempty"`
 	// Queues: SQS's ContentBasedDeduplication.
@@ -179,9 +179,9 @@ func (x *Source) GetTags() map[string]string {
 	return nil
 }
 
-func (x *Source) GetSqsAttributes() map[string]string {
+func (x *Source) GetClientAttributes() map[string]string {
 	if x != nil {
-		return x.SqsAttributes
+		return x.ClientAttributes
 	}
 	return nil
 }
@@ -416,7 +416,7 @@ type Trigger struct {
 	// Gets each failed event itself, which then does not stay among the trigger's dead letters.
 	DeadLetter *Destination `protobuf:"bytes,35,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
 	// Tables with the format "google": Firestore's event, "written", "created", "updated" or "deleted".
-	Firestore string `protobuf:"bytes,36,opt,name=firestore,proto3" json:"firestore,omitempty"`
+	DocumentEvent string `protobuf:"bytes,36,opt,name=document_event,json=documentEvent,proto3" json:"document_event,omitempty"`
 	// Set by the state machine. Revision is the log index of the last change.
 	Revision      uint64 `protobuf:"varint,40,opt,name=revision,proto3" json:"revision,omitempty"`
 	CreatedUnixMs int64  `protobuf:"varint,41,opt,name=created_unix_ms,json=createdUnixMs,proto3" json:"created_unix_ms,omitempty"`
@@ -701,9 +701,9 @@ func (x *Trigger) GetDeadLetter() *Destination {
 	return nil
 }
 
-func (x *Trigger) GetFirestore() string {
+func (x *Trigger) GetDocumentEvent() string {
 	if x != nil {
-		return x.Firestore
+		return x.DocumentEvent
 	}
 	return ""
 }
@@ -2153,7 +2153,7 @@ var File_cluster_clusterpb_events_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\n" +
-	"\x1ecluster/clusterpb/events.proto\x12\x10covey.cluster.v1\"\xa0\b\n" +
+	"\x1ecluster/clusterpb/events.proto\x12\x10covey.cluster.v1\"\xac\b\n" +
 	"\x06Source\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03app\x18\x02 \x01(\tR\x03app\x12\x12\n" +
@@ -2163,8 +2163,8 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\x06ttl_ms\x18\x06 \x01(\x04R\x05ttlMs\x12\x18\n" +
 	"\aordered\x18\a \x01(\bR\aordered\x12\x19\n" +
 	"\bdelay_ms\x18\b \x01(\x04R\adelayMs\x126\n" +
-	"\x04tags\x18x \x03(\v2\".covey.cluster.v1.Source.TagsEntryR\x04tags\x12R\n" +
-	"\x0esqs_attributes\x18y \x03(\v2+.covey.cluster.v1.Source.SqsAttributesEntryR\rsqsAttributes\x12.\n" +
+	"\x04tags\x18x \x03(\v2\".covey.cluster.v1.Source.TagsEntryR\x04tags\x12[\n" +
+	"\x11client_attributes\x18y \x03(\v2..covey.cluster.v1.Source.ClientAttributesEntryR\x10clientAttributes\x12.\n" +
 	"\x13created_by_function\x18z \x01(\bR\x11createdByFunction\x12 \n" +
 	"\vdeduplicate\x18{ \x01(\bR\vdeduplicate\x122\n" +
 	"\x15visibility_timeout_ms\x18\t \x01(\x04R\x13visibilityTimeoutMs\x12!\n" +
@@ -2189,8 +2189,8 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\vincarnation\x18\x11 \x01(\x04R\vincarnation\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a@\n" +
-	"\x12SqsAttributesEntry\x12\x10\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aC\n" +
+	"\x15ClientAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"L\n" +
 	"\n" +
@@ -2198,7 +2198,7 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\n" +
 	"read_units\x18\x01 \x01(\x03R\treadUnits\x12\x1f\n" +
 	"\vwrite_units\x18\x02 \x01(\x03R\n" +
-	"writeUnits\"\xcc\v\n" +
+	"writeUnits\"\xd5\v\n" +
 	"\aTrigger\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
@@ -2236,8 +2236,8 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"attributes\x12\x1a\n" +
 	"\benvelope\x18\" \x01(\bR\benvelope\x12>\n" +
 	"\vdead_letter\x18# \x01(\v2\x1d.covey.cluster.v1.DestinationR\n" +
-	"deadLetter\x12\x1c\n" +
-	"\tfirestore\x18$ \x01(\tR\tfirestore\x12\x1a\n" +
+	"deadLetter\x12%\n" +
+	"\x0edocument_event\x18$ \x01(\tR\rdocumentEvent\x12\x1a\n" +
 	"\brevision\x18( \x01(\x04R\brevision\x12&\n" +
 	"\x0fcreated_unix_ms\x18) \x01(\x03R\rcreatedUnixMs\x12&\n" +
 	"\x0fupdated_unix_ms\x18* \x01(\x03R\rupdatedUnixMs\x12\"\n" +
@@ -2406,12 +2406,12 @@ var file_cluster_clusterpb_events_proto_goTypes = []any{
 	(*Remote)(nil),         // 16: covey.cluster.v1.Remote
 	(*Connection)(nil),     // 17: covey.cluster.v1.Connection
 	nil,                    // 18: covey.cluster.v1.Source.TagsEntry
-	nil,                    // 19: covey.cluster.v1.Source.SqsAttributesEntry
+	nil,                    // 19: covey.cluster.v1.Source.ClientAttributesEntry
 	nil,                    // 20: covey.cluster.v1.StaticResponse.HeadersEntry
 }
 var file_cluster_clusterpb_events_proto_depIdxs = []int32{
 	18, // 0: covey.cluster.v1.Source.tags:type_name -> covey.cluster.v1.Source.TagsEntry
-	19, // 1: covey.cluster.v1.Source.sqs_attributes:type_name -> covey.cluster.v1.Source.SqsAttributesEntry
+	19, // 1: covey.cluster.v1.Source.client_attributes:type_name -> covey.cluster.v1.Source.ClientAttributesEntry
 	1,  // 2: covey.cluster.v1.Source.throughput:type_name -> covey.cluster.v1.Throughput
 	3,  // 3: covey.cluster.v1.Trigger.target:type_name -> covey.cluster.v1.SourceRef
 	3,  // 4: covey.cluster.v1.Trigger.source:type_name -> covey.cluster.v1.SourceRef

@@ -852,9 +852,18 @@ type VersionConfig struct {
 	// Size of each instance's disk for temporary files; 0 keeps them in memory.
 	ScratchBytes uint64 `protobuf:"varint,302,opt,name=scratch_bytes,json=scratchBytes,proto3" json:"scratch_bytes,omitempty"`
 	// The settings that updates have changed since the last deploy.
-	ByHand        []string `protobuf:"bytes,303,rep,name=by_hand,json=byHand,proto3" json:"by_hand,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ByHand []string `protobuf:"bytes,303,rep,name=by_hand,json=byHand,proto3" json:"by_hand,omitempty"`
+	// Only the live version may run, because its instances own data and serve that to those of every version.
+	SingleVersion bool `protobuf:"varint,520,opt,name=single_version,json=singleVersion,proto3" json:"single_version,omitempty"`
+	// The bucket in which instances keep their data. Apart from functions, only a deployer may write to it.
+	StateBucket string `protobuf:"bytes,521,opt,name=state_bucket,json=stateBucket,proto3" json:"state_bucket,omitempty"`
+	// Sorted names of the data that the version uses. A deploy that would leave some behind asks first.
+	Data []string `protobuf:"bytes,522,rep,name=data,proto3" json:"data,omitempty"`
+	// The function routes requests and checks their keys itself. These handlers need a key, and those need none.
+	KeyedHandlers   []string `protobuf:"bytes,523,rep,name=keyed_handlers,json=keyedHandlers,proto3" json:"keyed_handlers,omitempty"`
+	KeylessHandlers []string `protobuf:"bytes,524,rep,name=keyless_handlers,json=keylessHandlers,proto3" json:"keyless_handlers,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *VersionConfig) Reset() {
@@ -1205,6 +1214,41 @@ func (x *VersionConfig) GetScratchBytes() uint64 {
 func (x *VersionConfig) GetByHand() []string {
 	if x != nil {
 		return x.ByHand
+	}
+	return nil
+}
+
+func (x *VersionConfig) GetSingleVersion() bool {
+	if x != nil {
+		return x.SingleVersion
+	}
+	return false
+}
+
+func (x *VersionConfig) GetStateBucket() string {
+	if x != nil {
+		return x.StateBucket
+	}
+	return ""
+}
+
+func (x *VersionConfig) GetData() []string {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *VersionConfig) GetKeyedHandlers() []string {
+	if x != nil {
+		return x.KeyedHandlers
+	}
+	return nil
+}
+
+func (x *VersionConfig) GetKeylessHandlers() []string {
+	if x != nil {
+		return x.KeylessHandlers
 	}
 	return nil
 }
@@ -2974,8 +3018,8 @@ func (x *BlobStore) GetCollections() []string {
 	return nil
 }
 
-// AwsSdk is the archive of AWS's SDKs that nodes provide to all functions.
-type AwsSdk struct {
+// SharedLayer is an archive of packages that nodes provide to all functions, as AWS Lambda does with its SDKs.
+type SharedLayer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Digest of the archive in the blob store; empty if there is none.
 	Digest string `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
@@ -2987,20 +3031,20 @@ type AwsSdk struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *AwsSdk) Reset() {
-	*x = AwsSdk{}
+func (x *SharedLayer) Reset() {
+	*x = SharedLayer{}
 	mi := &file_cluster_clusterpb_model_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *AwsSdk) String() string {
+func (x *SharedLayer) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*AwsSdk) ProtoMessage() {}
+func (*SharedLayer) ProtoMessage() {}
 
-func (x *AwsSdk) ProtoReflect() protoreflect.Message {
+func (x *SharedLayer) ProtoReflect() protoreflect.Message {
 	mi := &file_cluster_clusterpb_model_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -3012,26 +3056,26 @@ func (x *AwsSdk) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use AwsSdk.ProtoReflect.Descriptor instead.
-func (*AwsSdk) Descriptor() ([]byte, []int) {
+// Deprecated: Use SharedLayer.ProtoReflect.Descriptor instead.
+func (*SharedLayer) Descriptor() ([]byte, []int) {
 	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{26}
 }
 
-func (x *AwsSdk) GetDigest() string {
+func (x *SharedLayer) GetDigest() string {
 	if x != nil {
 		return x.Digest
 	}
 	return ""
 }
 
-func (x *AwsSdk) GetPackages() []string {
+func (x *SharedLayer) GetPackages() []string {
 	if x != nil {
 		return x.Packages
 	}
 	return nil
 }
 
-func (x *AwsSdk) GetInventory() string {
+func (x *SharedLayer) GetInventory() string {
 	if x != nil {
 		return x.Inventory
 	}
@@ -3365,7 +3409,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x04Blob\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12#\n" +
-	"\runpacked_size\x18\x03 \x01(\x04R\funpackedSize\"\xda\x0e\n" +
+	"\runpacked_size\x18\x03 \x01(\x04R\funpackedSize\"\x8f\x10\n" +
 	"\rVersionConfig\x12\x18\n" +
 	"\aruntime\x18\x01 \x01(\tR\aruntime\x12\x12\n" +
 	"\x04base\x18\x16 \x01(\tR\x04base\x12\x18\n" +
@@ -3422,7 +3466,12 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"entrypoint\x18\xad\x02 \x01(\tR\n" +
 	"entrypoint\x12$\n" +
 	"\rscratch_bytes\x18\xae\x02 \x01(\x04R\fscratchBytes\x12\x18\n" +
-	"\aby_hand\x18\xaf\x02 \x03(\tR\x06byHand\x1a9\n" +
+	"\aby_hand\x18\xaf\x02 \x03(\tR\x06byHand\x12&\n" +
+	"\x0esingle_version\x18\x88\x04 \x01(\bR\rsingleVersion\x12\"\n" +
+	"\fstate_bucket\x18\x89\x04 \x01(\tR\vstateBucket\x12\x13\n" +
+	"\x04data\x18\x8a\x04 \x03(\tR\x04data\x12&\n" +
+	"\x0ekeyed_handlers\x18\x8b\x04 \x03(\tR\rkeyedHandlers\x12*\n" +
+	"\x10keyless_handlers\x18\x8c\x04 \x03(\tR\x0fkeylessHandlers\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
@@ -3591,8 +3640,8 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\tBlobStore\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12\x16\n" +
 	"\x06marker\x18\x02 \x01(\tR\x06marker\x12 \n" +
-	"\vcollections\x18\x03 \x03(\tR\vcollections\"[\n" +
-	"\x06AwsSdk\x12\x16\n" +
+	"\vcollections\x18\x03 \x03(\tR\vcollections\"`\n" +
+	"\vSharedLayer\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x1a\n" +
 	"\bpackages\x18\x02 \x03(\tR\bpackages\x12\x1d\n" +
 	"\tinventory\x18\x96\x01 \x01(\tR\tinventory\"\x8a\x01\n" +
@@ -3683,7 +3732,7 @@ var file_cluster_clusterpb_model_proto_goTypes = []any{
 	(*Reservation)(nil),    // 27: covey.cluster.v1.Reservation
 	(*ReservedShare)(nil),  // 28: covey.cluster.v1.ReservedShare
 	(*BlobStore)(nil),      // 29: covey.cluster.v1.BlobStore
-	(*AwsSdk)(nil),         // 30: covey.cluster.v1.AwsSdk
+	(*SharedLayer)(nil),    // 30: covey.cluster.v1.SharedLayer
 	(*Secret)(nil),         // 31: covey.cluster.v1.Secret
 	(*SealingKey)(nil),     // 32: covey.cluster.v1.SealingKey
 	(*Authority)(nil),      // 33: covey.cluster.v1.Authority

@@ -344,7 +344,7 @@ type SnapshotHeader struct {
 	// See BootstrapEvents. Empty until a node is chosen.
 	EventsBootstrapNode string        `protobuf:"bytes,6,opt,name=events_bootstrap_node,json=eventsBootstrapNode,proto3" json:"events_bootstrap_node,omitempty"`
 	Network             *NetworkRules `protobuf:"bytes,60,opt,name=network,proto3" json:"network,omitempty"`
-	AwsSdk              *AwsSdk       `protobuf:"bytes,61,opt,name=aws_sdk,json=awsSdk,proto3" json:"aws_sdk,omitempty"`
+	SharedLayer         *SharedLayer  `protobuf:"bytes,61,opt,name=shared_layer,json=sharedLayer,proto3" json:"shared_layer,omitempty"`
 	Advisories          *Advisories   `protobuf:"bytes,150,opt,name=advisories,proto3" json:"advisories,omitempty"`
 	SealingKey          *SealingKey   `protobuf:"bytes,140,opt,name=sealing_key,json=sealingKey,proto3" json:"sealing_key,omitempty"`
 	BlobStore           *BlobStore    `protobuf:"bytes,220,opt,name=blob_store,json=blobStore,proto3" json:"blob_store,omitempty"`
@@ -435,9 +435,9 @@ func (x *SnapshotHeader) GetNetwork() *NetworkRules {
 	return nil
 }
 
-func (x *SnapshotHeader) GetAwsSdk() *AwsSdk {
+func (x *SnapshotHeader) GetSharedLayer() *SharedLayer {
 	if x != nil {
-		return x.AwsSdk
+		return x.SharedLayer
 	}
 	return nil
 }
@@ -872,7 +872,7 @@ const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\bresource\x18\r \x01(\v2\x1a.covey.cluster.v1.ResourceH\x00R\bresource\x128\n" +
 	"\bestimate\x18\x0e \x01(\v2\x1a.covey.cluster.v1.EstimateH\x00R\bestimate\x12=\n" +
 	"\atrailer\x18\x0f \x01(\v2!.covey.cluster.v1.SnapshotTrailerH\x00R\atrailerB\b\n" +
-	"\x06record\"\x90\x05\n" +
+	"\x06record\"\x9f\x05\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x1a\n" +
 	"\bfeatures\x18\a \x03(\tR\bfeatures\x12\x1d\n" +
@@ -882,8 +882,8 @@ const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\ftime_unix_ms\x18\x05 \x01(\x03R\n" +
 	"timeUnixMs\x122\n" +
 	"\x15events_bootstrap_node\x18\x06 \x01(\tR\x13eventsBootstrapNode\x128\n" +
-	"\anetwork\x18< \x01(\v2\x1e.covey.cluster.v1.NetworkRulesR\anetwork\x121\n" +
-	"\aaws_sdk\x18= \x01(\v2\x18.covey.cluster.v1.AwsSdkR\x06awsSdk\x12=\n" +
+	"\anetwork\x18< \x01(\v2\x1e.covey.cluster.v1.NetworkRulesR\anetwork\x12@\n" +
+	"\fshared_layer\x18= \x01(\v2\x1d.covey.cluster.v1.SharedLayerR\vsharedLayer\x12=\n" +
 	"\n" +
 	"advisories\x18\x96\x01 \x01(\v2\x1c.covey.cluster.v1.AdvisoriesR\n" +
 	"advisories\x12>\n" +
@@ -952,7 +952,7 @@ var file_cluster_clusterpb_snapshot_proto_goTypes = []any{
 	(*Resource)(nil),        // 15: covey.cluster.v1.Resource
 	(*Estimate)(nil),        // 16: covey.cluster.v1.Estimate
 	(*NetworkRules)(nil),    // 17: covey.cluster.v1.NetworkRules
-	(*AwsSdk)(nil),          // 18: covey.cluster.v1.AwsSdk
+	(*SharedLayer)(nil),     // 18: covey.cluster.v1.SharedLayer
 	(*Advisories)(nil),      // 19: covey.cluster.v1.Advisories
 	(*SealingKey)(nil),      // 20: covey.cluster.v1.SealingKey
 	(*BlobStore)(nil),       // 21: covey.cluster.v1.BlobStore
@@ -979,7 +979,7 @@ var file_cluster_clusterpb_snapshot_proto_depIdxs = []int32{
 	16, // 14: covey.cluster.v1.SnapshotRecord.estimate:type_name -> covey.cluster.v1.Estimate
 	2,  // 15: covey.cluster.v1.SnapshotRecord.trailer:type_name -> covey.cluster.v1.SnapshotTrailer
 	17, // 16: covey.cluster.v1.SnapshotHeader.network:type_name -> covey.cluster.v1.NetworkRules
-	18, // 17: covey.cluster.v1.SnapshotHeader.aws_sdk:type_name -> covey.cluster.v1.AwsSdk
+	18, // 17: covey.cluster.v1.SnapshotHeader.shared_layer:type_name -> covey.cluster.v1.SharedLayer
 	19, // 18: covey.cluster.v1.SnapshotHeader.advisories:type_name -> covey.cluster.v1.Advisories
 	20, // 19: covey.cluster.v1.SnapshotHeader.sealing_key:type_name -> covey.cluster.v1.SealingKey
 	21, // 20: covey.cluster.v1.SnapshotHeader.blob_store:type_name -> covey.cluster.v1.BlobStore

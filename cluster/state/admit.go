@@ -82,7 +82,7 @@ func (p *problems) command(v *View, cmd *clusterpb.Command) {
 	case *clusterpb.Command_Deploy:
 		p.functionKey(v, op.Deploy.GetApp(), op.Deploy.GetName())
 		p.add(validate(op.Deploy.GetConfig()))
-		p.workerDeploy(v, op.Deploy)
+		p.singleVersionDeploy(v, op.Deploy)
 	case *clusterpb.Command_CommitRelease:
 		p.release(v, op.CommitRelease)
 	case *clusterpb.Command_PutAlias:
@@ -108,9 +108,9 @@ func (p *problems) command(v *View, cmd *clusterpb.Command) {
 	case *clusterpb.Command_RecordCollection:
 		name := op.RecordCollection.GetName()
 		p.check(name != "" && len(name) <= maxID, "a collection needs a name of at most %d bytes", maxID)
-	case *clusterpb.Command_PutAwsSdk:
-		p.check(op.PutAwsSdk.GetDigest() == "" || isDigest(op.PutAwsSdk.GetDigest()), "the SDKs need a sha256 digest")
-		p.size("list of packages", op.PutAwsSdk, maxEnvBytes)
+	case *clusterpb.Command_PutSharedLayer:
+		p.check(op.PutSharedLayer.GetDigest() == "" || isDigest(op.PutSharedLayer.GetDigest()), "the shared layer needs a sha256 digest")
+		p.size("list of packages", op.PutSharedLayer, maxEnvBytes)
 	case *clusterpb.Command_PutAdvisories:
 		for _, x := range slices.Concat(op.PutAdvisories.GetCurrent(), op.PutAdvisories.GetRescanned()) {
 			p.check(isDigest(x.GetDigest()) && isName(x.GetEcosystem(), isWordByte), "advisories need a sha256 digest and a name for each ecosystem")
@@ -161,7 +161,7 @@ func (p *problems) release(v *View, op *clusterpb.CommitRelease) {
 	for _, live := range op.GetVersions() {
 		p.weight(live.GetOther(), live.GetOtherWeight())
 		f := v.StoredFunction(FunctionKey{App: AppName(op.GetRelease().GetApp()), Name: FunctionName(live.GetFunction())})
-		p.workerSplit(f, VersionNumber(live.GetVersion()), VersionNumber(live.GetOther()))
+		p.singleVersionSplit(f, VersionNumber(live.GetVersion()), VersionNumber(live.GetOther()))
 	}
 	for _, put := range op.GetPuts() {
 		p.resource(v, put.GetResource())
@@ -173,7 +173,7 @@ func (p *problems) alias(v *View, op *clusterpb.PutAlias) {
 	var old *Alias
 	if f := v.Function(AppName(op.GetApp()), FunctionName(op.GetFunction())); f != nil {
 		old = f.Alias(AliasName(a.GetName()))
-		p.workerAlias(f, a)
+		p.singleVersionAlias(f, a)
 	}
 	if old == nil {
 		p.add(CheckAliasName(AliasName(a.GetName())))
@@ -209,7 +209,7 @@ func (p *problems) resource(v *View, wrapped *clusterpb.Resource) {
 	}
 	p.row(r)
 	if trigger, ok := r.(*clusterpb.Trigger); ok {
-		p.workerTrigger(v, trigger)
+		p.singleVersionTrigger(v, trigger)
 	}
 }
 

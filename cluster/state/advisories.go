@@ -50,5 +50,5 @@ func (v *View) advisoryDigests(yield func(string) bool) bool {
 			}
 		}
 	}
-	return more(v.awsSDK.GetInventory())
+	return more(v.sharedLayer.GetInventory())
 }

@@ -151,7 +151,7 @@ func (tx txn) admitConnection(old, c *clusterpb.Connection) *clusterpb.Refusal {
 	perApp := int(tx.bounds.GetAppEngines())
 	total := int(tx.bounds.GetEngines())
 	if !IsEngine(c) {
-		what = "AWS, HTTP and SMTP servers"
+		what = "servers other than engines"
 		perApp = int(tx.bounds.GetAppReceivers())
 		total = int(tx.bounds.GetReceivers())
 	}
@@ -175,7 +175,7 @@ func (tx txn) checkEngine(app AppName, name, user string) *clusterpb.Refusal {
 	case IsReceiver(c):
 		return invalid("connection %s leads to %s, which can only receive events", name, c.GetUrl())
 	case PassesOn(c):
-		return invalid("connection %s passes AWS's services on, and holds no events", name)
+		return invalid("connection %s passes requests on, and holds no events", name)
 	}
 	if users := tx.ConnectionUsers(c); len(users) >= int(tx.bounds.GetEngineUsers()) && !slices.Contains(users, user) {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "a connection has at most %d triggers and sources", tx.bounds.GetEngineUsers())

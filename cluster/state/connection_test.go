@@ -60,7 +60,7 @@ func TestConnectionsOutliveTheirUsers(t *testing.T) {
 	for i := range maxAppReceivers {
 		l.ok(putReceiver(fmt.Sprint("r", i)))
 	}
-	l.no(putReceiver("more"), clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "200 connections to AWS, HTTP and SMTP servers per app")
+	l.no(putReceiver("more"), clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "200 connections to servers other than engines per app")
 	l.no(putConnection("r0"), clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "engines")
 }
 

@@ -40,7 +40,7 @@ var descriptions = map[protoreflect.Name]description{
 	"put_network_rules": {"put", "", "network", "default ceiling private"},
 	"record_collection": bookkeeping,
 	"use_blob_store":    {"put", "", "blob-store", "url"},
-	"put_aws_sdk":       {"put", "", "aws-sdk", "digest"},
+	"put_shared_layer":  {"put", "", "shared-layer", "digest"},
 	"put_advisories":    {"put", "", "advisories", "current.ecosystem current.records"},
 	"put_limits":        {"put", "${app}", "app/${app}", "limits"},
 	"put_authority":     {"put", "", "ca", ""},

@@ -17,7 +17,7 @@ var (
 	// ErrNoAlias is returned by Resolve for an unknown alias.
 	ErrNoAlias = errdefs.New(errdefs.ErrNotFound, "no such alias")
 	// ErrSidelined is returned by Resolve for a version that is [View.Sidelined].
-	ErrSidelined = errdefs.New(errdefs.ErrNotFound, "that version is not live, and a Worker with state runs only its live version; "+
+	ErrSidelined = errdefs.New(errdefs.ErrNotFound, "that version is not live, and a function with state runs only its live version; "+
 		"name the function without an alias or a number, or return to the version with `covey rollback --to`")
 	// ErrUndecodable is wrapped by the HaltError for a corrupt command or snapshot.
 	ErrUndecodable = errors.New("undecodable")

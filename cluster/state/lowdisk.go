@@ -24,8 +24,8 @@ func IsSystemWrite(cmd *clusterpb.Command) bool {
 		return true
 	case *clusterpb.Command_PutLimits: // the last step of deleting an app
 		return op.PutLimits.GetLimits() == nil
-	case *clusterpb.Command_PutAwsSdk: // their removal
-		return op.PutAwsSdk.GetDigest() == ""
+	case *clusterpb.Command_PutSharedLayer: // its removal
+		return op.PutSharedLayer.GetDigest() == ""
 	case *clusterpb.Command_PutAdvisories: // the end of a rescan
 		return len(op.PutAdvisories.GetCurrent()) == 0
 	case *clusterpb.Command_Put:

@@ -159,11 +159,11 @@ func drawEventCommand(t *rapid.T, fn string, number uint64) *clusterpb.Command {
 		} else if rapid.Bool().Draw(t, "blob store") {
 			return &clusterpb.Command{Op: &clusterpb.Command_UseBlobStore{UseBlobStore: &clusterpb.BlobStore{Url: "s3://" + source, Marker: "m"[:number%2]}}}
 		}
-		sdk := &clusterpb.AwsSdk{Digest: rapid.SampledFrom([]string{"", "bad", fmt.Sprintf("sha256:%064d", number)}).Draw(t, "sdk")}
+		sdk := &clusterpb.SharedLayer{Digest: rapid.SampledFrom([]string{"", "bad", fmt.Sprintf("sha256:%064d", number)}).Draw(t, "sdk")}
 		if index := []*clusterpb.AdvisoryIndex{{Ecosystem: source, Digest: sdk.GetDigest()}}; rapid.Bool().Draw(t, "advisories") {
 			return &clusterpb.Command{Op: &clusterpb.Command_PutAdvisories{PutAdvisories: &clusterpb.Advisories{Current: index, Rescanned: index[:number%2]}}}
 		}
-		return &clusterpb.Command{Op: &clusterpb.Command_PutAwsSdk{PutAwsSdk: sdk}}
+		return &clusterpb.Command{Op: &clusterpb.Command_PutSharedLayer{PutSharedLayer: sdk}}
 	case 8:
 		return putReceiver(source)
 	case 9:

@@ -52,7 +52,7 @@ func (v *View) ForNewCluster(id ClusterID) *View {
 	next.clusterID = id
 	next.features = v.features
 	next.network = v.network
-	next.awsSDK = v.awsSDK
+	next.sharedLayer = v.sharedLayer
 	next.advisories = v.advisories
 	next.voters = v.voters
 	next.usage = v.usage
@@ -131,7 +131,7 @@ func (d *snapshotReader) read() (*View, error) {
 	v.features = head.GetFeatures()
 	v.eventsBootstrapNode = NodeID(head.GetEventsBootstrapNode())
 	v.network = head.GetNetwork()
-	v.awsSDK = head.GetAwsSdk()
+	v.sharedLayer = head.GetSharedLayer()
 	v.advisories = head.GetAdvisories()
 	v.voters = head.GetVoters()
 	v.authority = head.GetAuthority()

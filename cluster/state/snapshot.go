@@ -33,7 +33,7 @@ func (v *View) write(w io.Writer, records iter.Seq[*clusterpb.SnapshotRecord]) e
 	s.put(&clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Header{Header: &clusterpb.SnapshotHeader{
 		Format: snapshotFormat, Features: v.features, ClusterId: string(v.clusterID),
 		Index: uint64(v.index), TimeUnixMs: v.timeMs, EventsBootstrapNode: string(v.eventsBootstrapNode), Network: v.network,
-		AwsSdk: v.awsSDK, Advisories: v.advisories, SealingKey: v.sealingKey, BlobStore: v.blobStore, Voters: v.voters,
+		SharedLayer: v.sharedLayer, Advisories: v.advisories, SealingKey: v.sealingKey, BlobStore: v.blobStore, Voters: v.voters,
 		Authority: v.authority, GossipKey: v.gossipKey,
 	}}})
 	// The header does not count as a record.

@@ -62,7 +62,7 @@ func DefaultStartTimeout(runtime string) time.Duration {
 const SharedConcurrency = 1000
 
 // DefaultConcurrency returns a runtime's calls per instance. Zero means SharedConcurrency,
-// unless the instance asks for one call at a time; see [runtimeinfo.SharedByWorkers].
+// unless the instance asks for one call at a time; see [runtimeinfo.InstanceDecides].
 func DefaultConcurrency(runtime string) uint32 {
 	traits := runtimeinfo.Of(runtime)
 	switch {
@@ -137,6 +137,7 @@ func validate(cfg *clusterpb.VersionConfig) error {
 	p.add(permission.List(cfg.GetPermissions().GetRules()).Validate())
 	p.variables(cfg)
 	p.labels(cfg.GetLabels())
+	p.translated(cfg)
 	p.artifacts(cfg.GetArtifacts())
 	p.images(cfg)
 	p.base(cfg)
@@ -229,6 +230,15 @@ func (p *problems) labels(labels map[string]string) {
 		size += len(k) + len(v)
 	}
 	p.check(size <= maxEnvBytes, "labels have %d bytes, at most %d are allowed", size, maxEnvBytes)
+}
+
+// translated validates what the translator of another platform's project has set.
+func (p *problems) translated(cfg *clusterpb.VersionConfig) {
+	p.check(!cfg.GetSingleVersion() || runtimeinfo.Of(cfg.GetRuntime()).HoldsLeases,
+		"single_version needs a runtime whose instances hand their data over, and %s is none", clip(cfg.GetRuntime()))
+	p.text("state_bucket", cfg.GetStateBucket())
+	size := proto.Size(&clusterpb.VersionConfig{Data: cfg.GetData(), KeyedHandlers: cfg.GetKeyedHandlers(), KeylessHandlers: cfg.GetKeylessHandlers()})
+	p.check(size <= maxEnvBytes, "the names of data and handlers have %d bytes, at most %d are allowed", size, maxEnvBytes)
 }
 
 // artifacts validates a version's artifacts. Each platform may have only one.

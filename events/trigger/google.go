@@ -73,7 +73,7 @@ func storageEvent(t resolved, d *eventspb.Delivery) (cloudevent.Event, error) {
 func firestoreEvent(t resolved, d *eventspb.Delivery) (cloudevent.Event, error) {
 	c := changeOf(d.GetMessage())
 	change := format.DocumentChange{
-		Change: rowOf(t, d, c), Project: t.GetApp(), Event: cmp.Or(t.GetFirestore(), anyWrite),
+		Change: rowOf(t, d, c), Project: t.GetApp(), Event: cmp.Or(t.GetDocumentEvent(), anyWrite),
 		OldTime: time.UnixMilli(c.GetOld().GetModifiedUnixMs()), JSON: signatureOf(configOf(t.view(), t.Trigger)) == "event",
 	}
 	key, _ := typed.ParseKey(t.changedTable(c).GetKey()) // a plain table has none
@@ -98,7 +98,7 @@ func documentChange(c *eventspb.Change) string {
 }
 
 func checkFirestore(t *clusterpb.Trigger) error {
-	if cmp.Or(t.GetFirestore(), anyWrite) != anyWrite && len(t.GetChanges()) > 0 {
+	if cmp.Or(t.GetDocumentEvent(), anyWrite) != anyWrite && len(t.GetChanges()) > 0 {
 		return errors.New("firestore and changes both select types of change; remove one of them")
 	}
 	return nil

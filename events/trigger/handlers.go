@@ -3,21 +3,13 @@ package trigger
 import (
 	"math"
 	"slices"
-	"strings"
 
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// A function that routes requests and checks their keys itself has guards that no route shows. These labels of its
-// versions name its handlers, separated by spaces.
-const (
-	// KeyedLabel has the handlers that need a key.
-	KeyedLabel = "handlers-with-key"
-	// KeylessLabel has those that need none.
-	KeylessLabel = "handlers-without-key"
-)
-
-// OpenHandler is a handler behind a public route that no longer needs a key.
+// OpenHandler is a handler behind a public route that no longer needs a key. A function that routes requests and
+// checks their keys itself has such guards, which no route shows.
 type OpenHandler struct{ Function, Name string }
 
 // String has the form of [Opening.String].
@@ -31,16 +23,9 @@ func OpenHandlers(before, after *state.View, app state.AppName) (all []OpenHandl
 		if !callsFunction(t) || NeedsCredentials(t) {
 			continue
 		}
-		handlers := func(view *state.View, label string) (names []string) {
-			for _, pick := range []float64{0, math.Nextafter(1, 0)} { // both versions of a split
-				if v, err := view.Resolve(app, state.FunctionName(t.GetFunction()), t.GetQualifier(), pick); err == nil {
-					names = append(names, strings.Fields(v.Config.GetLabels()[label])...)
-				}
-			}
-			return names
-		}
-		keyed, keyless := handlers(before, KeyedLabel), handlers(before, KeylessLabel)
-		for _, name := range handlers(after, KeylessLabel) {
+		keyed, keyless := handlersOf(before, app, t)
+		_, nowKeyless := handlersOf(after, app, t)
+		for _, name := range nowKeyless {
 			h := OpenHandler{Function: t.GetFunction(), Name: name}
 			if slices.Contains(keyed, name) && !slices.Contains(keyless, name) && !slices.Contains(all, h) {
 				all = append(all, h)
@@ -48,4 +33,15 @@ func OpenHandlers(before, after *state.View, app state.AppName) (all []OpenHandl
 		}
 	}
 	return all
+}
+
+// handlersOf returns the handlers of the versions that a route calls.
+func handlersOf(view *state.View, app state.AppName, t *clusterpb.Trigger) (keyed, keyless []string) {
+	for _, pick := range []float64{0, math.Nextafter(1, 0)} { // both versions of a split
+		if v, err := view.Resolve(app, state.FunctionName(t.GetFunction()), t.GetQualifier(), pick); err == nil {
+			keyed = append(keyed, v.Config.GetKeyedHandlers()...)
+			keyless = append(keyless, v.Config.GetKeylessHandlers()...)
+		}
+	}
+	return keyed, keyless
 }

@@ -42,7 +42,7 @@ func tableKind() Kind {
 
 func tableTriggerSettings(t *clusterpb.Trigger) setting.List {
 	return append(changeSettings(t), envelopeSetting(t), setting.Setting{
-		Name: "firestore", Value: &t.Firestore, Choices: []string{anyWrite, "created", "updated", "deleted"},
+		Name: "firestore", Value: &t.DocumentEvent, Choices: []string{anyWrite, "created", "updated", "deleted"},
 		Help: "type of Firestore event to match, and to send in the format google; written matches all changes",
 	})
 }

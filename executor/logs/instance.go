@@ -40,6 +40,7 @@ type Instance struct {
 	into     atomic.Pointer[functionLog]
 	source   Source
 	instance string
+	filter   Filter // may be nil
 
 	calls roster
 	// turn keeps a call from beginning while the output of earlier ones is read.
@@ -48,9 +49,8 @@ type Instance struct {
 	outputs, writers []*output // with and without a pipe; set before the process runs
 	readers          sync.WaitGroup
 
-	mu     sync.Mutex
-	early  []byte        // guarded by mu; tail of the output before the first call
-	report workerdReport // guarded by mu
+	mu    sync.Mutex
+	early []byte // guarded by mu; tail of the output before the first call
 
 	heldMu sync.Mutex
 	held   []Line // guarded by heldMu; see Commit
@@ -59,6 +59,9 @@ type Instance struct {
 // Instance returns the log of a new instance.
 func (s *Store) Instance(source Source, id string) *Instance {
 	l := &Instance{source: source, instance: id}
+	if s.newFilter != nil {
+		l.filter = s.newFilter()
+	}
 	l.into.Store(s.logOf(source))
 	return l
 }
@@ -229,7 +232,7 @@ func (l *Instance) parse(stream string, raw [][]byte) []Line {
 		line.Level = parsed.Level
 		line.Message = strings.ToValidUTF8(parsed.Message, "\uFFFD")
 		line.Fields = parsed.Fields
-		if !l.keepsEngineLine(&line) {
+		if l.filter != nil && !l.filter(&line) {
 			continue
 		}
 		if !used {

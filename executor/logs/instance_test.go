@@ -116,3 +116,18 @@ func TestRequestHasThePriorityOfItsOwnCall(t *testing.T) {
 		t.Error("with only events running, a request that names no call goes first")
 	}
 }
+
+func TestAFilterRewritesAndDropsLines(t *testing.T) {
+	t.Parallel()
+	s := testStore(t, nil)
+	s.newFilter = func() Filter {
+		return func(line *Line) bool {
+			line.Level = "error"
+			return line.Message != "noise"
+		}
+	}
+	got := s.Instance(testSource, "i-1").parse("stdout", [][]byte{[]byte("noise"), []byte("boom")})
+	if len(got) != 1 || got[0].Message != "boom" || got[0].Level != "error" {
+		t.Errorf("got %+v", got)
+	}
+}

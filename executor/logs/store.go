@@ -56,20 +56,27 @@ type Config struct {
 	Created func(Source) int64
 	// OnLine, if set, receives each line of an instance, with its call's traceparent. It must not block.
 	OnLine func(source Source, line Line, trace string)
+	// NewFilter, if set, returns the filter for a new instance.
+	NewFilter func() Filter
 }
+
+// Filter may rewrite a line of an instance's output, and returns false to drop it. It must not block or keep the
+// line, and must be safe for concurrent use.
+type Filter func(*Line) (keep bool)
 
 // Store keeps function logs in APP/FUNCTION.CREATED, so that a function never sees the log of
 // an earlier one with its name.
 type Store struct {
-	dir     string
-	segment int64 // segment size in bytes
-	budget  *budget
-	clock   clock.Clock
-	log     zerolog.Logger
-	onLine  func(Source, Line, string) // Config.OnLine
-	created func(Source) int64         // Config.Created
-	dropped atomic.Uint64              // lines over the rate limit, or that could not be written
-	buffers sync.Pool                  // of *[readSize]byte
+	dir       string
+	segment   int64 // segment size in bytes
+	budget    *budget
+	clock     clock.Clock
+	log       zerolog.Logger
+	onLine    func(Source, Line, string) // Config.OnLine
+	newFilter func() Filter              // Config.NewFilter
+	created   func(Source) int64         // Config.Created
+	dropped   atomic.Uint64              // lines over the rate limit, or that could not be written
+	buffers   sync.Pool                  // of *[readSize]byte
 
 	mu        sync.Mutex
 	functions map[[2]string]*functionLog // guarded by mu
@@ -86,8 +93,8 @@ func Open(cfg Config) (*Store, error) {
 	}
 	s := &Store{
 		dir: cfg.Dir, budget: b, segment: min(max(b.limit/256, minSegment), maxSegment), clock: cfg.Clock, log: cfg.Logger, onLine: cfg.OnLine, created: cfg.Created,
-		functions: map[[2]string]*functionLog{},
-		buffers:   sync.Pool{New: func() any { return new([readSize]byte) }},
+		newFilter: cfg.NewFilter, functions: map[[2]string]*functionLog{},
+		buffers: sync.Pool{New: func() any { return new([readSize]byte) }},
 	}
 	s.evict() // the budget may have been lowered
 	return s, nil

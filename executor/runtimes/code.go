@@ -49,8 +49,8 @@ func (p *Pool) Unpack(ctx context.Context, f Function) (dir string, release func
 // SpareDisk returns the bytes that new code may take.
 func (p *Pool) SpareDisk() uint64 { return p.images.Spare() }
 
-// files are the directories of a function that is not an image. sdk and cache may be nil.
-type files struct{ code, sdk, cache *image.Dir }
+// files are the directories of a function that is not an image. shared and cache may be nil.
+type files struct{ code, shared, cache *image.Dir }
 
 // filesOf returns what an instance needs. It leaves out what is not compiled yet, and is beyond the effort.
 func (p *Pool) filesOf(ctx context.Context, rt *Runtime, f Function, effort effort) (out files, err error) {
@@ -58,10 +58,10 @@ func (p *Pool) filesOf(ctx context.Context, rt *Runtime, f Function, effort effo
 	if out.code, err = p.code(ctx, rt, f, compile); err != nil {
 		return out, err
 	}
-	if f.SDK != "" && !rt.Compiles {
-		if out.sdk, err = p.code(ctx, rt, f.sdk(), compile); err != nil {
+	if f.SharedLayer != "" && !rt.Compiles {
+		if out.shared, err = p.code(ctx, rt, f.sharedLayer(), compile); err != nil {
 			out.release()
-			return out, fmt.Errorf("provide AWS's SDKs: %w", err)
+			return out, fmt.Errorf("provide the cluster's shared packages: %w", err)
 		}
 	}
 	if rt.Prepares && p.cfg.Sandbox.CanMount() && ctx.Err() == nil {
@@ -75,7 +75,7 @@ func (p *Pool) filesOf(ctx context.Context, rt *Runtime, f Function, effort effo
 }
 
 func (f files) release() {
-	for _, dir := range []*image.Dir{f.cache, f.sdk, f.code} {
+	for _, dir := range []*image.Dir{f.cache, f.shared, f.code} {
 		if dir != nil {
 			dir.Release()
 		}
@@ -87,8 +87,8 @@ func (f files) mounts(writable bool) []sandbox.Mount {
 	if opt := filepath.Join(f.code.Path, "opt"); isDir(opt) { // the function's layers
 		mounts = append(mounts, sandbox.Mount{Source: opt, Target: sandbox.OptDir})
 	}
-	if f.sdk != nil {
-		mounts = append(mounts, sandbox.Mount{Source: f.sdk.Path, Target: sandbox.RuntimeDir})
+	if f.shared != nil {
+		mounts = append(mounts, sandbox.Mount{Source: f.shared.Path, Target: sandbox.RuntimeDir})
 	}
 	if f.cache != nil {
 		mounts = append(mounts, sandbox.Mount{Source: f.cache.Path, Target: sandbox.CacheDir})
@@ -96,8 +96,10 @@ func (f files) mounts(writable bool) []sandbox.Mount {
 	return mounts
 }
 
-// sdk describes AWS's SDKs as the dependencies of a package without files.
-func (f Function) sdk() Function { return Function{Handler: f.Handler, Parts: []string{f.SDK}} }
+// sharedLayer describes the shared layer as the dependencies of a package without files.
+func (f Function) sharedLayer() Function {
+	return Function{Handler: f.Handler, Parts: []string{f.SharedLayer}}
+}
 
 // code returns a directory with a function's own files and hard links to its parts. Those come with their
 // bytecode for rt, which may be nil. Unless compile is set, it leaves out bytecode that does not exist yet.

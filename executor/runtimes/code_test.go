@@ -65,7 +65,7 @@ def handler(event, context): pass
 		return runPool(t, cfg)
 	}
 	p, stop := start()
-	f := Function{Runtime: "python", Digest: "v1", Parts: []string{"packages"}, SDK: "sdk", Memory: 128 << 20}
+	f := Function{Runtime: "python", Digest: "v1", Parts: []string{"packages"}, SharedLayer: "sdk", Memory: 128 << 20}
 	p.mustPrepare(t, f)
 	first := p.copies(t, "part.")
 	if sdk := p.copies(t, "boto."); len(first) != 2 || len(sdk) != 2 {

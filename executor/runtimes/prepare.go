@@ -60,17 +60,17 @@ func (p *Pool) Prepare(ctx context.Context, f Function) error {
 	return err
 }
 
-// PrepareSDK unpacks an archive of AWS's SDKs, and blocks until it is compiled for the node's own Python.
-func (p *Pool) PrepareSDK(ctx context.Context, digest string) error {
+// PrepareSharedLayer unpacks the cluster's shared layer, and blocks until it is compiled for the node's own Python.
+func (p *Pool) PrepareSharedLayer(ctx context.Context, digest string) error {
 	var rt *Runtime
 	if s := p.warmPools[runtimeinfo.Python]; s != nil {
 		rt = s.rt
 	}
-	sdk, err := p.code(ctx, rt, Function{SDK: digest}.sdk(), true)
+	layer, err := p.code(ctx, rt, Function{SharedLayer: digest}.sharedLayer(), true)
 	if err != nil {
 		return err
 	}
-	sdk.Release()
+	layer.Release()
 	return context.Cause(ctx)
 }
 
@@ -129,7 +129,7 @@ func bundlesPackages(code string) bool {
 
 // mustPrepare reports whether a handler's starts wait for the preparation.
 func (rt *Runtime) mustPrepare(handler string) bool {
-	return rt.Compiles || runtimeinfo.Of(rt.Name).LambdaAPI && namesClass(handler)
+	return rt.Compiles || runtimeinfo.Of(rt.Name).AnyHandler && namesClass(handler)
 }
 
 // namesClass reports whether a Lambda handler looks like Java's or .NET's. A wrong guess
@@ -146,11 +146,11 @@ func (p *Pool) cache(ctx context.Context, rt *Runtime, f Function, in files, eff
 	key := fmt.Sprintf("cache %q", []string{f.App, f.Handler, rt.Name, rt.tools.id, fileStamp(rt.Program.Stat())})
 	r := image.Recipe{App: f.App, Key: key, From: []*image.Dir{in.code}, Compiles: true}
 	setup := &plugins.Setup{Handler: f.Handler, Code: sandbox.TaskDir, Cache: sandbox.CacheDir, Memory: prepareMemory, Concurrency: 1, Preparing: true}
-	if in.sdk != nil && rt.mustPrepare(f.Handler) { // it is on Java's class path
-		r.From = append(r.From, in.sdk)
+	if in.shared != nil && rt.mustPrepare(f.Handler) { // it is on Java's class path
+		r.From = append(r.From, in.shared)
 		setup.Env = append(setup.Env, frame.Attribute{Name: frame.EnvProvidedDir, Value: sandbox.RuntimeDir})
 	} else {
-		in.sdk = nil
+		in.shared = nil
 	}
 	if found := p.images.Find(r); found != nil || effort == compileNothing {
 		return found

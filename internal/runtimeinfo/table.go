@@ -26,8 +26,11 @@ const (
 var table = []Traits{
 	{Name: Go, Code: Binary, Sharing: Shared, LargePayloads: true},
 	{Name: Python, Host: "plugins/runtime/python.Host", Language: language.Python, Needs: "python3 (3.9 or newer)", Prepares: true, Preloads: true, LargePayloads: true},
-	{Name: NodeJS, Host: "plugins/runtime/nodejs.Host", Language: language.NodeJS, Needs: "nodejs (18 or newer)", Prepares: true, Sharing: SharedByWorkers, LargePayloads: true},
-	{Name: Lambda, Host: "plugins/runtime/lambda.Main", Native: true, Images: true, Prepares: true, LambdaAPI: true, Preloads: true, SlowStart: true},
+	{Name: NodeJS, Host: "plugins/runtime/nodejs.Host", Language: language.NodeJS, Needs: "nodejs (18 or newer)", Prepares: true, Sharing: InstanceDecides, LargePayloads: true},
+	{
+		Name: Lambda, Host: "plugins/runtime/lambda.Main", Native: true, Images: true, Prepares: true, LambdaAPI: true, Preloads: true, SlowStart: true,
+		AnyHandler: true, DefaultHandler: "lambda_function.lambda_handler", ReportLines: true,
+	},
 	{Name: Exec, Host: "plugins/runtime/command.Main", Native: true, Command: true, Images: true, Stdio: true, LargePayloads: true},
 	{
 		Name: HTTP, Host: "plugins/runtime/command.ServerMain", Native: true, Command: true, Images: true, Prepares: true, WebServer: true, Sharing: Shared, SlowStart: true,
@@ -37,7 +40,7 @@ var table = []Traits{
 	{Name: Plugin, Host: "plugins/runtime/command.PluginMain", Native: true, Command: true, Sharing: Shared},
 	{
 		Name: Workerd, Host: "clouds/cloudflare/workerd.Main", Native: true, WebServer: true, HostsEvents: true, Sharing: Shared, SlowStart: true,
-		ClientHeader: "Cf-Connecting-Ip", Wrangler: true, CachesDatabases: true,
+		ClientHeader: "Cf-Connecting-Ip", QuickRequests: true, Compresses: true, HoldsLeases: true, CachesDatabases: true,
 	},
 	{
 		Name: Azure, Host: "clouds/azure/host.Main", Native: true, Prepares: true, WebServer: true, HostsEvents: true, Sharing: Shared, SlowStart: true,

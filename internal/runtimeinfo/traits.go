@@ -41,8 +41,13 @@ type Traits struct {
 	// ClientHeader names a request header in which the server expects the client's address, or is empty. The server
 	// trusts all headers that start with the same word, so a client cannot send those.
 	ClientHeader string
-	// Wrangler means that the package is what Cloudflare's tool makes of a project.
-	Wrangler bool
+	// QuickRequests means that a request should end within seconds, although the timeout is long enough for events. So
+	// a request waits only briefly for a slot, and a node keeps at most one blocked instance running.
+	QuickRequests bool
+	// Compresses means that the node compresses the server's responses, as the front end of its own platform would.
+	Compresses bool
+	// HoldsLeases means that each instance keeps leases on data alive, and hands the data over when it stops.
+	HoldsLeases bool
 	// BuildScript means that the package is a project's folder after its npm script build has run.
 	BuildScript bool
 	// Inspected means that only the code knows its triggers, so a deploy first asks an instance to describe it.
@@ -56,6 +61,12 @@ type Traits struct {
 	// LambdaAPI means that functions are written for AWS Lambda. They expect its events, its
 	// syntax of handlers and its layout of packages.
 	LambdaAPI bool
+	// AnyHandler means that the host loads a handler of any language, which only the package shows. DefaultHandler
+	// is the one that it tries if the function names none.
+	AnyHandler     bool
+	DefaultHandler string
+	// ReportLines means that the log has lines at the start and the end of each call, with its duration and memory.
+	ReportLines bool
 
 	// Sharing says whether calls share an instance, unless the function sets a concurrency.
 	Sharing Sharing
@@ -92,9 +103,9 @@ const (
 	Unshared Sharing = iota
 	// Shared is for programs that are concurrent by nature.
 	Shared
-	// SharedByWorkers shares only the instances of a Workers module. An instance that has
-	// loaded a plain handler asks for one call at a time.
-	SharedByWorkers
+	// InstanceDecides shares an instance, unless that asks for one call at a time. Node.js does so for a plain
+	// handler, but not for a Workers module.
+	InstanceDecides
 )
 
 // Interpreted reports whether the runtime loads handlers into the interpreter of one language.

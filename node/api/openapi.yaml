@@ -3723,6 +3723,10 @@ components:
           description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, 64 with preload, otherwise 1 (at most 10000).
           minimum: 0
           type: integer
+        data:
+          description: '`data` names what the version keeps, such as "D1 database main". A deploy asks before it leaves one behind.'
+          items: {type: string}
+          type: array
         description: {description: Free-form description., type: string}
         durable:
           description: Run every call as a durable execution, which can wait for days and survives the loss of its node.
@@ -3759,6 +3763,14 @@ components:
         job:
           description: Run every call in the background, in an instance of its own, for up to 24 hours.
           type: boolean
+        keyed_handlers:
+          description: '`keyed_handlers` lists the handlers that need a key, if the function checks keys itself.'
+          items: {type: string}
+          type: array
+        keyless_handlers:
+          description: '`keyless_handlers` lists its other handlers. A change asks before it moves one here.'
+          items: {type: string}
+          type: array
         labels: {additionalProperties: {type: string}, description: '`labels` for your own use.', type: object}
         max_concurrency:
           description: Maximum number of running calls across the cluster; by default unlimited (at most 1000000).
@@ -3821,10 +3833,16 @@ components:
           description: '`secrets` of the app to set as variables, each as NAME or VARIABLE=NAME.'
           items: {type: string}
           type: array
+        single_version:
+          description: '`single_version` means that only the live version may run, because its instances own data. Like the next four fields, it comes from the translator of another platform''s project.'
+          type: boolean
         start_timeout_ms:
           description: Time that an instance gets to start, extended up to four times as long while it is busy; by default 10s, or 30s for http and lambda (at most 5m).
           minimum: 0
           type: integer
+        state_bucket:
+          description: '`state_bucket` is the bucket in which instances keep their data. Writing to it needs the deploy scope.'
+          type: string
         stop_timeout_ms:
           description: Time that an instance gets to exit before it is killed; by default 10s (at most 5m).
           minimum: 0
@@ -4447,6 +4465,10 @@ components:
           description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, 64 with preload, otherwise 1 (at most 10000).
           minimum: 0
           type: integer
+        data:
+          description: '`data` names what the version keeps, such as "D1 database main". A deploy asks before it leaves one behind.'
+          items: {type: string}
+          type: array
         description: {description: Free-form description., type: string}
         durable:
           description: Run every call as a durable execution, which can wait for days and survives the loss of its node.
@@ -4487,6 +4509,14 @@ components:
           description: Run every call in the background, in an instance of its own, for up to 24 hours.
           type: boolean
         keep_live: {description: '`keep_live` leaves the alias "live" where it is.', type: boolean}
+        keyed_handlers:
+          description: '`keyed_handlers` lists the handlers that need a key, if the function checks keys itself.'
+          items: {type: string}
+          type: array
+        keyless_handlers:
+          description: '`keyless_handlers` lists its other handlers. A change asks before it moves one here.'
+          items: {type: string}
+          type: array
         labels: {additionalProperties: {type: string}, description: '`labels` for your own use.', type: object}
         max_concurrency:
           description: Maximum number of running calls across the cluster; by default unlimited (at most 1000000).
@@ -4552,6 +4582,9 @@ components:
           description: '`secrets` of the app to set as variables, each as NAME or VARIABLE=NAME.'
           items: {type: string}
           type: array
+        single_version:
+          description: '`single_version` means that only the live version may run, because its instances own data. Like the next four fields, it comes from the translator of another platform''s project.'
+          type: boolean
         staged:
           description: '`staged` is like `keep_live`, but a new function does not appear until a release names the version.'
           type: boolean
@@ -4559,6 +4592,9 @@ components:
           description: Time that an instance gets to start, extended up to four times as long while it is busy; by default 10s, or 30s for http and lambda (at most 5m).
           minimum: 0
           type: integer
+        state_bucket:
+          description: '`state_bucket` is the bucket in which instances keep their data. Writing to it needs the deploy scope.'
+          type: string
         stop_timeout_ms:
           description: Time that an instance gets to exit before it is killed; by default 10s (at most 5m).
           minimum: 0
@@ -4828,6 +4864,10 @@ components:
         current:
           $ref: '#/components/schemas/Version'
           description: '`current` is the version that unqualified calls run. Lists omit it.'
+        data:
+          description: '`data` is [FunctionSpec.`data`] of the live version.'
+          items: {type: string}
+          type: array
         latest:
           description: '`latest` is the newest version''s number, `versions` how many there are.'
           minimum: 0
@@ -4882,6 +4922,10 @@ components:
           description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, 64 with preload, otherwise 1 (at most 10000).
           minimum: 0
           type: integer
+        data:
+          description: '`data` names what the version keeps, such as "D1 database main". A deploy asks before it leaves one behind.'
+          items: {type: string}
+          type: array
         description: {description: Free-form description., type: string}
         durable:
           description: Run every call as a durable execution, which can wait for days and survives the loss of its node.
@@ -4918,6 +4962,14 @@ components:
         job:
           description: Run every call in the background, in an instance of its own, for up to 24 hours.
           type: boolean
+        keyed_handlers:
+          description: '`keyed_handlers` lists the handlers that need a key, if the function checks keys itself.'
+          items: {type: string}
+          type: array
+        keyless_handlers:
+          description: '`keyless_handlers` lists its other handlers. A change asks before it moves one here.'
+          items: {type: string}
+          type: array
         labels: {additionalProperties: {type: string}, description: '`labels` for your own use.', type: object}
         max_concurrency:
           description: Maximum number of running calls across the cluster; by default unlimited (at most 1000000).
@@ -4980,10 +5032,16 @@ components:
           description: '`secrets` of the app to set as variables, each as NAME or VARIABLE=NAME.'
           items: {type: string}
           type: array
+        single_version:
+          description: '`single_version` means that only the live version may run, because its instances own data. Like the next four fields, it comes from the translator of another platform''s project.'
+          type: boolean
         start_timeout_ms:
           description: Time that an instance gets to start, extended up to four times as long while it is busy; by default 10s, or 30s for http and lambda (at most 5m).
           minimum: 0
           type: integer
+        state_bucket:
+          description: '`state_bucket` is the bucket in which instances keep their data. Writing to it needs the deploy scope.'
+          type: string
         stop_timeout_ms:
           description: Time that an instance gets to exit before it is killed; by default 10s (at most 5m).
           minimum: 0
@@ -5135,6 +5193,10 @@ components:
           description: Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, 64 with preload, otherwise 1 (at most 10000).
           minimum: 0
           type: integer
+        data:
+          description: '`data` names what the version keeps, such as "D1 database main". A deploy asks before it leaves one behind.'
+          items: {type: string}
+          type: array
         description: {description: Free-form description., type: string}
         durable:
           description: Run every call as a durable execution, which can wait for days and survives the loss of its node.
@@ -5172,6 +5234,14 @@ components:
         job:
           description: Run every call in the background, in an instance of its own, for up to 24 hours.
           type: boolean
+        keyed_handlers:
+          description: '`keyed_handlers` lists the handlers that need a key, if the function checks keys itself.'
+          items: {type: string}
+          type: array
+        keyless_handlers:
+          description: '`keyless_handlers` lists its other handlers. A change asks before it moves one here.'
+          items: {type: string}
+          type: array
         labels: {additionalProperties: {type: string}, description: '`labels` for your own use.', type: object}
         max_concurrency:
           description: Maximum number of running calls across the cluster; by default unlimited (at most 1000000).
@@ -5234,10 +5304,16 @@ components:
           description: '`secrets` of the app to set as variables, each as NAME or VARIABLE=NAME.'
           items: {type: string}
           type: array
+        single_version:
+          description: '`single_version` means that only the live version may run, because its instances own data. Like the next four fields, it comes from the translator of another platform''s project.'
+          type: boolean
         start_timeout_ms:
           description: Time that an instance gets to start, extended up to four times as long while it is busy; by default 10s, or 30s for http and lambda (at most 5m).
           minimum: 0
           type: integer
+        state_bucket:
+          description: '`state_bucket` is the bucket in which instances keep their data. Writing to it needs the deploy scope.'
+          type: string
         stop_timeout_ms:
           description: Time that an instance gets to exit before it is killed; by default 10s (at most 5m).
           minimum: 0

@@ -15,7 +15,10 @@ import (
 // ConfigOf validates a specification and converts it to its stored form, with the declared
 // defaults. The caller applies state.WithDefaults and seals the variables.
 func ConfigOf(spec *wire.FunctionSpec) (*clusterpb.VersionConfig, error) {
-	cfg := &clusterpb.VersionConfig{Rate: new(clusterpb.Rate)}
+	cfg := &clusterpb.VersionConfig{
+		Rate: new(clusterpb.Rate), SingleVersion: spec.SingleVersion, StateBucket: spec.StateBucket, Data: spec.Data,
+		KeyedHandlers: spec.KeyedHandlers, KeylessHandlers: spec.KeylessHandlers,
+	}
 	settings := Function(cfg)
 	err := settings.Read(setting.StructOf(spec))
 	if cfg.Preload {
@@ -53,7 +56,10 @@ func ArtifactsOf(artifacts []wire.Artifact) (all []*clusterpb.Artifact) {
 // SpecOf converts a configuration to its API form, without the values of environment
 // variables. The result shares its lists and maps with cfg.
 func SpecOf(cfg *clusterpb.VersionConfig) wire.FunctionSpec {
-	spec := wire.FunctionSpec{Artifacts: ArtifactViews(cfg.GetArtifacts())}
+	spec := wire.FunctionSpec{
+		Artifacts: ArtifactViews(cfg.GetArtifacts()), SingleVersion: cfg.GetSingleVersion(), StateBucket: cfg.GetStateBucket(), Data: cfg.GetData(),
+		KeyedHandlers: cfg.GetKeyedHandlers(), KeylessHandlers: cfg.GetKeylessHandlers(),
+	}
 	Function(cfg).CopyTo(&spec)
 	if p := cfg.GetPermissions(); p != nil {
 		spec.Permissions = new(append([]string{}, p.GetRules()...))

@@ -17,7 +17,7 @@ import (
 func Describe(s *wire.FunctionSpec) []setting.Row {
 	rows := Function(new(clusterpb.VersionConfig)).Rows(s)
 	add := func(label, value string) { rows = append(rows, setting.Row{Label: label, Value: value}) }
-	if s.Concurrency == 0 && runtimeinfo.Of(s.Runtime).Sharing == runtimeinfo.SharedByWorkers {
+	if s.Concurrency == 0 && runtimeinfo.Of(s.Runtime).Sharing == runtimeinfo.InstanceDecides {
 		add("concurrency", fmt.Sprintf("1 (%d for a Workers module)", state.SharedConcurrency))
 	} else if s.Concurrency == 0 {
 		add("concurrency", fmt.Sprint(state.SharedConcurrency))
@@ -28,6 +28,14 @@ func Describe(s *wire.FunctionSpec) []setting.Row {
 	if s.Permissions != nil {
 		add("permissions", cmp.Or(strings.Join(*s.Permissions, "; "), "none"))
 	}
+	addList := func(label string, names []string) {
+		if len(names) > 0 {
+			add(label, strings.Join(names, ", "))
+		}
+	}
+	addList("data", s.Data)
+	addList("handlers with a key", s.KeyedHandlers)
+	addList("handlers without a key", s.KeylessHandlers)
 	for _, artifact := range s.Artifacts {
 		machine := "(any platform)"
 		if artifact.OS+artifact.Arch != "" {

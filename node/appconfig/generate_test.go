@@ -27,6 +27,17 @@ Provisioned []Provision ` + "`json:\"provisioned,omitempty\"`" + `
 // Permissions lists what the function may do, such as "table/carts: [get, put]". If it is nil,
 // the function may use its own app.
 Permissions *[]string ` + "`json:\"permissions,omitzero\"`" + `
+// SingleVersion means that only the live version may run, because its instances own data. Like the next four
+// fields, it comes from the translator of another platform's project.
+SingleVersion bool ` + "`json:\"single_version,omitempty\"`" + `
+// StateBucket is the bucket in which instances keep their data. Writing to it needs the deploy scope.
+StateBucket string ` + "`json:\"state_bucket,omitempty\"`" + `
+// Data names what the version keeps, such as "D1 database main". A deploy asks before it leaves one behind.
+Data []string ` + "`json:\"data,omitempty\"`" + `
+// KeyedHandlers lists the handlers that need a key, if the function checks keys itself.
+KeyedHandlers []string ` + "`json:\"keyed_handlers,omitempty\"`" + `
+// KeylessHandlers lists its other handlers. A change asks before it moves one here.
+KeylessHandlers []string ` + "`json:\"keyless_handlers,omitempty\"`" + `
 // Artifacts holds the code, at most one artifact per platform.
 Artifacts []Artifact ` + "`json:\"artifacts\"`" + `
 }

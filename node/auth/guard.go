@@ -103,13 +103,13 @@ func (p Principal) May(scope Action, q permission.Request) error {
 	return p.Allows(scope, state.AppName(q.App))
 }
 
-// MayWriteObject is May for a write to a bucket. Like SQL, a write to a Worker's data bypasses the Worker's
+// MayWriteObject is May for a write to a bucket. Like SQL, a write to a function's state bucket bypasses its
 // own checks, so it needs the deploy scope. A function has permissions instead of scopes.
-func (p Principal) MayWriteObject(q permission.Request, workerData bool) error {
+func (p Principal) MayWriteObject(q permission.Request, stateBucket bool) error {
 	if err := p.May(Invoke, q); err != nil {
 		return err
 	}
-	if workerData && !p.IsFunction() {
+	if stateBucket && !p.IsFunction() {
 		return p.May(Deploy, q)
 	}
 	return nil

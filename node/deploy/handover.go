@@ -16,20 +16,20 @@ import (
 // engineLease is how long an instance that is cut off keeps its objects, with a margin for its clock.
 const engineLease = 25 * time.Second
 
-// Handover is an entry of the log that may have replaced the live versions of some Workers with state.
+// Handover is an entry of the log that may have replaced the live versions of some functions that run a single version.
 type Handover struct {
 	App       state.AppName
 	Functions []state.FunctionName
 	Index     state.Index
 }
 
-// HandOver is [Instances.AwaitHandover] for those of the functions that are Workers with state. before is the view before
+// HandOver is [Instances.AwaitHandover] for those of the functions that run a single version. before is the view before
 // the entry at index.
 func (d *Deployer) HandOver(ctx context.Context, before *state.View, index state.Index, app state.AppName, names ...state.FunctionName) (warnings []string, _ error) {
 	h := Handover{App: app, Index: index}
 	for _, name := range names {
 		f := before.StoredFunction(state.FunctionKey{App: app, Name: name})
-		if f != nil && slices.ContainsFunc(f.Versions, func(v *state.Version) bool { return state.OwnsData(v.Config) }) {
+		if f != nil && slices.ContainsFunc(f.Versions, func(v *state.Version) bool { return v.Config.GetSingleVersion() }) {
 			h.Functions = append(h.Functions, name)
 		}
 	}

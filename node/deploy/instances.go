@@ -63,7 +63,7 @@ func NewInstances(cfg Config) *Instances {
 	return s
 }
 
-// PrepareSDK unpacks and compiles an archive of AWS's SDKs on this node.
-func (s *Instances) PrepareSDK(ctx context.Context, digest string) error {
-	return s.Executor.PrepareSDK(ctx, digest)
+// PrepareSharedLayer unpacks and compiles the cluster's shared layer on this node.
+func (s *Instances) PrepareSharedLayer(ctx context.Context, digest string) error {
+	return s.Executor.PrepareSharedLayer(ctx, digest)
 }

@@ -212,7 +212,7 @@ func (p *planner) warnOfBackfills(old, s *clusterpb.Source) {
 // KeepAWSSettings copies from old what only AWS's APIs set.
 func KeepAWSSettings(old, s *clusterpb.Source) {
 	s.Tags = old.GetTags()
-	s.SqsAttributes = old.GetSqsAttributes()
+	s.ClientAttributes = old.GetClientAttributes()
 	s.CorsXml = old.GetCorsXml()
 	s.Throughput = old.GetThroughput()
 }

@@ -45,7 +45,7 @@ type prefetcher struct {
 	large    bool
 	executor interface {
 		Prepare(context.Context, *executor.Spec) error
-		PrepareSDK(ctx context.Context, digest string) error
+		PrepareSharedLayer(ctx context.Context, digest string) error
 		Load(executor.Key) capacity.Load
 	}
 	log zerolog.Logger
@@ -63,8 +63,8 @@ func (p *prefetcher) fetch(ctx context.Context, view *state.View) bool {
 	p.have = make(map[string]bool, len(had))
 	all := true
 	budget := uint64(maxPrefetchBytes)
-	if sdk := view.AWSSDK().GetDigest(); sdk != "" && !p.large {
-		all = had[sdk] || p.executor.PrepareSDK(ctx, sdk) == nil // otherwise each start reports the error
+	if sdk := view.SharedLayer().GetDigest(); sdk != "" && !p.large {
+		all = had[sdk] || p.executor.PrepareSharedLayer(ctx, sdk) == nil // otherwise each start reports the error
 		p.have[sdk] = all
 	}
 	for _, pkg := range p.packages(view, self) {
@@ -76,7 +76,7 @@ func (p *prefetcher) fetch(ctx context.Context, view *state.View) bool {
 		if fits {
 			budget -= pkg.size
 		}
-		id := fmt.Sprintln(spec.App, spec.Runtime, spec.Base.ID(), spec.Digest, spec.Parts, spec.SDK, spec.Handler)
+		id := fmt.Sprintln(spec.App, spec.Runtime, spec.Base.ID(), spec.Digest, spec.Parts, spec.SharedLayer, spec.Handler)
 		if had[id] {
 			p.have[id] = true
 		}

@@ -18,10 +18,10 @@ import (
 type countingPreparer map[string]int
 
 func (c countingPreparer) Prepare(ctx context.Context, spec *executor.Spec) error {
-	return c.PrepareSDK(ctx, spec.Digest)
+	return c.PrepareSharedLayer(ctx, spec.Digest)
 }
 
-func (c countingPreparer) PrepareSDK(_ context.Context, digest string) error {
+func (c countingPreparer) PrepareSharedLayer(_ context.Context, digest string) error {
 	c[digest]++
 	return nil
 }

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -85,14 +84,18 @@ func TestEveryMoveAsksBeforeAHandlerLosesItsKey(t *testing.T) {
 	t.Parallel()
 	const risk = "handler orders of function f, which would need no key"
 	s := newShop(t)
-	deploy := func(label string) string {
+	deploy := func(keyed bool) string {
 		spec := appFile(1, 1, triggerSpecs{"web": {Function: "f", Route: "$default", Auth: "public"}})
 		f := spec.Functions["f"]
-		f.Labels = map[string]string{label: "orders"}
+		if keyed {
+			f.KeyedHandlers = []string{"orders"}
+		} else {
+			f.KeylessHandlers = []string{"orders"}
+		}
 		spec.Functions["f"] = f
 		return s.deploy(spec)
 	}
-	if got := deploy(trigger.KeylessLabel) + deploy(trigger.KeyedLabel); got != "" {
+	if got := deploy(false) + deploy(true); got != "" {
 		t.Errorf("adding a key asks to %s", got)
 	}
 	back, err := PlanRollback(s.situation(), wire.AppRollback{})
@@ -101,7 +104,7 @@ func TestEveryMoveAsksBeforeAHandlerLosesItsKey(t *testing.T) {
 	s.point("f", 2, 1)
 	canary := Risks(before, s.View(), "shop")
 	s.point("f", 2, 0)
-	for _, got := range []string{back.Steps[0].Risk(), strings.Join(canary, ""), deploy(trigger.KeylessLabel)} {
+	for _, got := range []string{back.Steps[0].Risk(), strings.Join(canary, ""), deploy(false)} {
 		if !strings.Contains(got, risk) {
 			t.Errorf("it asks to %q", got)
 		}

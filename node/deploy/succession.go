@@ -146,7 +146,7 @@ func workOf(t *clusterpb.Trigger) string { return sourceOf(t) + " " + state.Outp
 
 // filterOf identifies the events that a trigger selects.
 func filterOf(t *clusterpb.Trigger) string {
-	return fmt.Sprintf("%q", []any{t.GetPattern(), t.GetPrefix(), t.GetSuffix(), t.GetChanges(), t.GetFirestore()})
+	return fmt.Sprintf("%q", []any{t.GetPattern(), t.GetPrefix(), t.GetSuffix(), t.GetChanges(), t.GetDocumentEvent()})
 }
 
 // queueOf returns the queue that a trigger consumes, which only one may, or "".

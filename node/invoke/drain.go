@@ -134,7 +134,7 @@ func (r *run) stoppingNode(exclude []state.NodeID) (found state.NodeID) {
 // whether it has. A call that names its version is refused by the nodes instead.
 func (r *run) followLive() bool {
 	old := r.target.version
-	if !state.OwnsData(old.Config) {
+	if !old.Config.GetSingleVersion() {
 		return false
 	}
 	view := r.path.cfg.View()

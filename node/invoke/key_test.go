@@ -89,7 +89,7 @@ func TestKeysAreHashedForEver(t *testing.T) {
 
 func TestRefusedCallOfAWorkerWithStateFollowsADeploy(t *testing.T) {
 	t.Parallel()
-	config := &clusterpb.VersionConfig{Runtime: runtimeinfo.Workerd, Labels: map[string]string{state.WorkerDataLabel: "Durable Objects a"}}
+	config := &clusterpb.VersionConfig{Runtime: runtimeinfo.Workerd, SingleVersion: true}
 	w := newFixture(t, nil)
 	w.store.Do(&clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: &clusterpb.Member{
 		Id: string(self), Name: string(self), Os: "linux", Arch: "amd64", Cpus: 2, MemoryBytes: 1 << 30, Runtimes: []string{runtimeinfo.Workerd},

@@ -53,6 +53,12 @@ func (m *Manifest) Complete(implied *Implied) wire.FunctionSpec {
 	own.StopTimeoutMS = cmp.Or(m.StopTimeoutMS, implied.StopTimeoutMS)
 	own.MemoryBytes = cmp.Or(m.MemoryBytes, implied.MemoryBytes)
 	own.MinInstances = cmp.Or(m.MinInstances, implied.MinInstances)
+	// The owner cannot state these.
+	own.SingleVersion = implied.SingleVersion
+	own.StateBucket = implied.StateBucket
+	own.Data = implied.Data
+	own.KeyedHandlers = implied.KeyedHandlers
+	own.KeylessHandlers = implied.KeylessHandlers
 	for name, value := range implied.Env {
 		own.DefaultEnv(name, value)
 	}
@@ -60,11 +66,6 @@ func (m *Manifest) Complete(implied *Implied) wire.FunctionSpec {
 		if !own.HasEnv(name) {
 			own.Secrets = append(slices.Clone(own.Secrets), name)
 		}
-	}
-	if implied.Labels != nil {
-		own.Labels = map[string]string{}
-		maps.Copy(own.Labels, m.Labels)
-		maps.Copy(own.Labels, implied.Labels)
 	}
 	if implied.Permissions != nil {
 		rules := slices.Concat([]string{}, *cmp.Or(m.Permissions, new([]string)), *implied.Permissions)

@@ -187,7 +187,8 @@ func (s *shop) fillInternalTables() {
 	for _, runtime := range []string{"lambda", "workerd", "azure"} {
 		must(t, c.Submit(ctx, &clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: &clusterpb.Deploy{
 			App: "office", Name: runtime, Config: state.WithDefaults(&clusterpb.VersionConfig{
-				Runtime: runtime, Handler: "python", Preload: runtime == "lambda", Artifacts: []*clusterpb.Artifact{{Digest: code.Digest, Size: code.Size}},
+				Runtime: runtime, Handler: "python", Preload: runtime == "lambda", SingleVersion: runtime == "workerd", StateBucket: runtime + "-state",
+				Artifacts: []*clusterpb.Artifact{{Digest: code.Digest, Size: code.Size}},
 			}),
 		}}}))
 	}

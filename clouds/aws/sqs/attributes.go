@@ -64,9 +64,9 @@ func (q queue) attribute(name string) string {
 	case "FifoQueue":
 		return fmt.Sprint(q.GetOrdered())
 	case "ContentBasedDeduplication":
-		return fmt.Sprint(q.GetDeduplicate() || q.GetSqsAttributes()[name] == "true")
+		return fmt.Sprint(q.GetDeduplicate() || q.GetClientAttributes()[name] == "true")
 	}
-	return cmp.Or(q.GetSqsAttributes()[name], settable[name].initial)
+	return cmp.Or(q.GetClientAttributes()[name], settable[name].initial)
 }
 
 func (q queue) number(name string) int64 {
@@ -110,7 +110,7 @@ func (s service) configure(ctx context.Context, r *aws.Request, q queue, attribu
 		case "ContentBasedDeduplication":
 			q.Deduplicate = value == "true"
 		default:
-			proto.Merge(q.Source, &clusterpb.Source{SqsAttributes: map[string]string{name: value}})
+			proto.Merge(q.Source, &clusterpb.Source{ClientAttributes: map[string]string{name: value}})
 		}
 	}
 	return nil

@@ -150,6 +150,9 @@ func (t *translator) store(w *workerd.Worker, binding string, kind workerd.Kind,
 	}
 	w.Bindings = append(w.Bindings, workerd.Binding{Name: binding, Kind: kind, Value: name})
 	t.data = append(t.data, map[workerd.Kind]string{workerd.KV: "KV namespace ", workerd.R2: "R2 bucket ", workerd.D1: "D1 database "}[kind]+name)
+	if kind != workerd.R2 { // its objects belong to no instance
+		t.Implied.SingleVersion = true
+	}
 	return nil
 }
 
@@ -266,6 +269,7 @@ func (t *translator) classes(from Worker, metadata gjson.Result) []workerd.Class
 	for _, name := range slices.Sorted(maps.Keys(classes)) {
 		all = append(all, workerd.Class{Name: name, Key: classes[name].Key, SQL: classes[name].SQL})
 		t.data = append(t.data, "Durable Objects "+classes[name].Key)
+		t.Implied.SingleVersion = true
 	}
 	return all
 }

@@ -11,24 +11,10 @@ import (
 
 	"github.com/tidwall/gjson"
 
-	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/route"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/project/manifest"
 )
-
-// dataLabel is the label of a version that lists its data.
-const dataLabel = state.WorkerDataLabel
-
-// Data describes the namespaces, buckets, databases and classes of a version with some labels.
-func Data(labels map[string]string) []string {
-	return slices.DeleteFunc(strings.Split(labels[dataLabel], ", "), func(name string) bool { return name == "" })
-}
-
-// Abandoned returns the data that a version with some labels uses, and one with other labels does not.
-func Abandoned(before, after map[string]string) []string {
-	return slices.DeleteFunc(Data(before), func(name string) bool { return slices.Contains(Data(after), name) })
-}
 
 // begin sets what every Worker implies. The times are Cloudflare's for a cron or queue handler and for waitUntil. The engine
 // needs up to 20 seconds to take over from a dead instance, and more than 256 MiB under heavy garbage.
@@ -47,13 +33,14 @@ func (t *translator) permit(rule string) {
 
 // finish adds what state needs.
 func (t *translator) finish() {
+	t.Implied.StateBucket = StateBucket(t.Function) // even without data, or a client could plant some for a later version
 	if t.data == nil {
 		return
 	}
-	t.bundle.Bucket = state.WorkerBucket(state.FunctionName(t.Function))
+	t.bundle.Bucket = t.Implied.StateBucket
 	t.Implied.Sources["bucket/"+t.bundle.Bucket] = manifest.Source{}
 	t.permit("bucket/" + t.bundle.Bucket + ": get, list, put, delete")
-	t.Implied.Labels = map[string]string{dataLabel: strings.Join(slices.Compact(slices.Sorted(slices.Values(t.data))), ", ")}
+	t.Implied.Data = slices.Compact(slices.Sorted(slices.Values(t.data)))
 	if t.bundle.HasObjects() { // alarms need an instance, and each new one copies the databases that it opens
 		t.Implied.MinInstances = 1
 	}
@@ -171,3 +158,13 @@ func (t *translator) routes(routes []gjson.Result, workersDev gjson.Result) {
 }
 
 func patternOf(r gjson.Result) string { return cmp.Or(r.Get("pattern").Str, r.Str) }
+
+// StateBucket returns the name of the bucket in which a Worker's engine keeps its data. Changing it loses that data.
+func StateBucket(function string) string {
+	const longest = 63 // as in S3
+	name := function + "-state"
+	if len(name) <= longest {
+		return name
+	}
+	return fmt.Sprintf("%.56s-%.3x", name, sha256.Sum256([]byte(name)))
+}

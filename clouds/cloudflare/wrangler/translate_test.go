@@ -119,7 +119,8 @@ func TestDataKeepsItsName(t *testing.T) {
 		{`"migrations": [` + created + `, {"tag": "2", "deleted_classes": ["Old"]}, {"tag": "3", "new_classes": ["Old"]}]`, "Old", "[Durable Objects shop.Old]"},
 	} {
 		next, bundle := project{config: c.config, bindings: fmt.Sprintf(bound, c.class)}.must(t)
-		expect(t, Abandoned(first.Implied.Labels, next.Implied.Labels), c.abandoned)
+		kept := func(name string) bool { return slices.Contains(next.Implied.Data, name) }
+		expect(t, slices.DeleteFunc(slices.Clone(first.Implied.Data), kept), c.abandoned)
 		expect(t, []any{len(bundle.Workers[0].Classes), bundle.Workers[0].Classes[0].Name, next.Implied.MinInstances}, "[1 "+c.class+" 1]")
 	}
 }
@@ -132,7 +133,7 @@ func TestAnEnvironmentHasItsOwnDataAndMigrations(t *testing.T) {
 		bindings: `{"name": "DB", "type": "inherit"}, {"name": "FILES", "type": "inherit"}, {"name": "TOKEN", "type": "inherit"}`,
 		files:    map[string]string{"migrations/10_b.sql": "", "migrations/9_a.sql": "", "migrations/notes.txt": ""},
 	}.must(t)
-	expect(t, out.Implied.Labels[dataLabel], "D1 database main, R2 bucket shop-live-FILES")
+	expect(t, strings.Join(out.Implied.Data, ", "), "D1 database main, R2 bucket shop-live-FILES")
 	expect(t, out.Implied.Secrets, "[TOKEN]")
 	expect(t, bundle.Databases[0].Migrations, "[{9_a.sql migrations/0/9_a.sql} {10_b.sql migrations/0/10_b.sql}]")
 }
@@ -155,6 +156,24 @@ func TestMigrationsComeFromTheProjectsOwnFile(t *testing.T) {
 	}
 }
 
+func TestOnlyDataThatInstancesOwnNeedsASingleVersion(t *testing.T) {
+	for _, c := range []struct {
+		config, bindings string
+		want             bool
+	}{
+		{`"vars": {}`, "", false},
+		{`"r2_buckets": [{"binding": "R", "bucket_name": "r"}]`, `{"name": "R", "type": "r2_bucket"}`, false},
+		{`"kv_namespaces": [{"binding": "K", "id": "k"}]`, `{"name": "K", "type": "kv_namespace"}`, true},
+		{`"d1_databases": [{"binding": "D", "database_name": "d"}]`, `{"name": "D", "type": "d1"}`, true},
+		{`"migrations": [{"tag": "1", "new_sqlite_classes": ["Room"]}]`, "", true},
+	} {
+		out, _ := project{config: c.config, bindings: c.bindings}.must(t)
+		if got := out.Implied; got.SingleVersion != c.want || got.StateBucket != "shop-state" {
+			t.Errorf("%s: got %t, and the bucket %q", c.config, got.SingleVersion, got.StateBucket)
+		}
+	}
+}
+
 func TestAPlaceholderIsNoID(t *testing.T) {
 	const apart, issued = "KV namespace shop-A, KV namespace shop-B", "0f2ac74b498b48028cb68387c421e279"
 	for ids, want := range map[[2]string]string{
@@ -171,13 +190,13 @@ func TestAPlaceholderIsNoID(t *testing.T) {
 			config:   fmt.Sprintf(`"kv_namespaces": [{"binding": "A", "id": %q}, {"binding": "B", "id": %q}]`, ids[0], ids[1]),
 			bindings: `{"name": "A", "type": "kv_namespace"}, {"name": "B", "type": "kv_namespace"}`,
 		}.must(t)
-		expect(t, out.Implied.Labels[dataLabel], want)
+		expect(t, strings.Join(out.Implied.Data, ", "), want)
 	}
 	out, _ := project{
 		config:   `"r2_buckets": [{"binding": "R", "bucket_name": "<bucket>"}], "d1_databases": [{"binding": "D", "database_name": "<name>", "database_id": "<id>"}]`,
 		bindings: `{"name": "R", "type": "r2_bucket"}, {"name": "D", "type": "d1"}`,
 	}.must(t)
-	expect(t, out.Implied.Labels[dataLabel], "D1 database shop-D, R2 bucket shop-R")
+	expect(t, strings.Join(out.Implied.Data, ", "), "D1 database shop-D, R2 bucket shop-R")
 }
 
 func TestANameCannotLeadIntoOtherData(t *testing.T) {

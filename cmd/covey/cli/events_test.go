@@ -83,7 +83,7 @@ type noInstances struct{ management.Instances }
 
 func (noInstances) SpareDisk(context.Context) *uint64 { return nil }
 
-func (noInstances) PrepareSDK(context.Context, string) error { return nil }
+func (noInstances) PrepareSharedLayer(context.Context, string) error { return nil }
 
 func (noInstances) Warm(context.Context, *state.View, deployment.Move) {}
 

@@ -71,7 +71,7 @@ func (s *Handler) nameObjects(call *dispatch.Submission, caller auth.Principal, 
 	}
 	if output != nil {
 		q := permission.Request{Kind: string(state.BucketSource), App: call.App, Name: output.Bucket, Key: output.Key, Action: permission.Put}
-		if err := caller.MayWriteObject(q, s.Control.View().HoldsWorkerData(state.AppName(call.App), output.Bucket)); err != nil {
+		if err := caller.MayWriteObject(q, s.Control.View().IsStateBucket(state.AppName(call.App), output.Bucket)); err != nil {
 			return err
 		}
 		if output.ETag != "" {

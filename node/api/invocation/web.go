@@ -48,9 +48,9 @@ func (in *exchange) confine(h http.Header) {
 func (in exchange) proxy(q proxy.Request, call *plugins.Call) error {
 	app := in.s.Control.View().App(in.app)
 	v, err := in.route.View.Resolve(in.app, in.name, call.Qualifier, 0)
-	isWorker := err == nil && runtimeinfo.Of(v.Config.GetRuntime()).Wrangler
+	compress := err == nil && runtimeinfo.Of(v.Config.GetRuntime()).Compresses
 	x := proxy.Exchange{
-		Request: q, Call: call, Bodies: in.s.Bodies, Confine: in.confine, Compress: isWorker,
+		Request: q, Call: call, Bodies: in.s.Bodies, Confine: in.confine, Compress: compress,
 		Invoke: func(ctx context.Context, call *plugins.Call) (*plugins.Result, error) {
 			return in.s.Invoker.InvokeRoute(ctx, call, in.route)
 		},

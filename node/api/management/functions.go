@@ -55,7 +55,7 @@ type Instances interface {
 	deploy.Starter
 	deploy.Inspector
 	RuntimeChecker
-	PrepareSDK(ctx context.Context, digest string) error
+	PrepareSharedLayer(ctx context.Context, digest string) error
 	Preparations(ctx context.Context, function state.FunctionKey) []wire.Preparation
 	SpareDisk(ctx context.Context) *uint64
 	Restart(ctx context.Context, function state.FunctionKey) []wire.NodeRestart

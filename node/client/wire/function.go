@@ -198,6 +198,8 @@ type Function struct {
 	Aliases  []Alias   `json:"aliases,omitempty"`
 	// Runtime is that of the live version, or its managed runtime if it has one.
 	Runtime string `json:"runtime,omitempty"`
+	// Data is [FunctionSpec.Data] of the live version.
+	Data []string `json:"data,omitempty"`
 	// Current is the version that unqualified calls run. Lists omit it.
 	Current *Version `json:"current,omitempty"`
 	// WaitsFor is set while no node that the current version selects is up, as in "a node with pool=rented". Lists omit it.

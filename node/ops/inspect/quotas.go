@@ -42,7 +42,7 @@ func (in *Inspector) fullAccounts(stored map[string]uint64, streams []*eventspb.
 				raise := fmt.Sprintf("run `covey app limits '%s' --max-%s SIZE`", app.Name, what)
 				remedy := fmt.Sprintf("see `covey app show '%s'`; delete what it does not need, or %s", app.Name, raise)
 				if what == "storage" {
-					if hasWorkerData(view, app.Name) {
+					if hasStateBucket(view, app.Name) {
 						remedy = fmt.Sprintf("%s, because deleting from a Worker's D1, KV or Durable Objects frees no space, and fails at the quota; "+
 							"for other data that you could delete, see `covey app show '%s'`", raise, app.Name)
 					}
@@ -62,14 +62,14 @@ func (in *Inspector) fullAccounts(stored map[string]uint64, streams []*eventspb.
 	return alerts
 }
 
-// hasWorkerData reports whether a Worker keeps data in an account. See docs/adr/0108-siblings.md.
-func hasWorkerData(view *state.View, account state.AppName) bool {
+// hasStateBucket reports whether a function keeps its data in an account. See docs/adr/0108-siblings.md.
+func hasStateBucket(view *state.View, account state.AppName) bool {
 	for _, app := range view.AllApps() {
 		if view.Account(app.Name) != account {
 			continue
 		}
 		for _, bucket := range view.Sources(app.Name, state.BucketSource) {
-			if view.HoldsWorkerData(app.Name, bucket.GetName()) {
+			if view.IsStateBucket(app.Name, bucket.GetName()) {
 				return true
 			}
 		}

@@ -105,7 +105,7 @@ func inState(view *state.View, digests []blob.Digest) (found []entry) {
 			}
 		}
 	}
-	add(entry{LostData: wire.LostData{Kind: "AWS SDK", Remedy: "run `covey runtime aws-sdk install`"}}, view.AWSSDK().GetDigest(), view.AWSSDK().GetInventory())
+	add(entry{LostData: wire.LostData{Kind: "AWS SDK", Remedy: "run `covey runtime aws-sdk install`"}}, view.SharedLayer().GetDigest(), view.SharedLayer().GetInventory())
 	for _, r := range view.Runtimes() {
 		lost := wire.LostData{Kind: "runtime", Name: r.GetName(), Remedy: "run `covey runtime install " + r.GetName() + "`"}
 		add(entry{LostData: lost}, slices.Concat(state.CodeDigests(r.GetCurrent()), state.CodeDigests(r.GetPrevious()))...)

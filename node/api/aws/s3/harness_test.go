@@ -54,7 +54,7 @@ func (b *buckets) Find(_ context.Context, app, name string) (*bucket.Bucket, err
 	return &bucket.Bucket{App: app, Name: name, Incarnation: b.deleted[app+"/"+name]}, nil
 }
 
-func (*buckets) HoldsWorkerData(_, _ string) bool { return false }
+func (*buckets) IsStateBucket(_, _ string) bool { return false }
 
 func (b *buckets) List(app string) []s3.BucketInfo {
 	b.mu.Lock()

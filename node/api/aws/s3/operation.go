@@ -94,7 +94,7 @@ func (c *call) authorize(op operation) error {
 func (c *call) may(scope auth.Action, need permission.Action, bucket, key string) error {
 	q := permission.Request{Kind: "bucket", App: c.at.App, Name: bucket, Key: key, Action: need}
 	if scope == auth.Invoke {
-		return c.principal.MayWriteObject(q, c.cfg.Buckets.HoldsWorkerData(c.at.App, bucket))
+		return c.principal.MayWriteObject(q, c.cfg.Buckets.IsStateBucket(c.at.App, bucket))
 	}
 	return c.principal.May(scope, q)
 }

@@ -87,9 +87,9 @@ func (s Sources) Delete(ctx context.Context, b bucket.Bucket) error {
 	return s.propose(ctx, state.DeleteStored(source))
 }
 
-// HoldsWorkerData implements [Buckets].
-func (s Sources) HoldsWorkerData(app, name string) bool {
-	return s.Control.View().HoldsWorkerData(state.AppName(app), name)
+// IsStateBucket implements [Buckets].
+func (s Sources) IsStateBucket(app, name string) bool {
+	return s.Control.View().IsStateBucket(state.AppName(app), name)
 }
 
 // CORS implements [Buckets].

@@ -15,8 +15,8 @@ func TestOnlyADeployerChangesAWorkersData(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
 	cluster := statetest.New(t)
-	for name, runtime := range map[string]string{"worker": "workerd", "other": "go"} {
-		cluster.Deploy("shop", name, &clusterpb.VersionConfig{Runtime: runtime})
+	for name, bucket := range map[string]string{"worker": "worker-state", "other": ""} {
+		cluster.Deploy("shop", name, &clusterpb.VersionConfig{StateBucket: bucket})
 		cluster.Source(&clusterpb.Source{Kind: "bucket", App: "shop", Name: name + "-state"})
 	}
 	s := newServerOf(t, s3.Sources{Control: cluster})

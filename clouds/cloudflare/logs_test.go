@@ -1,11 +1,15 @@
-package logs
+package cloudflare
 
 import (
 	"encoding/json"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/covey-dev/covey/executor/logs"
+	"github.com/covey-dev/covey/plugins"
 )
 
 func TestAWorkersExceptionIsOneErrorWithItsStack(t *testing.T) {
@@ -33,15 +37,15 @@ func TestAWorkersExceptionIsOneErrorWithItsStack(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			var raw [][]byte
+			var got []string
+			keep := newLogFilter()
 			for _, line := range c.lines {
 				level, message, _ := strings.Cut(line, " ")
 				text, _ := json.Marshal(map[string]any{"timestamp": "1", "level": level, "source": "workerd/io/worker.c++:3117", "message": message, "context_depth": 0})
-				raw = append(raw, text)
-			}
-			var got []string
-			for _, line := range testStore(t, nil).Instance(testSource, "i-1").parse("stdout", raw) {
-				got = append(got, line.Level+" "+line.Message)
+				parsed := plugins.ParseLogLine(text, time.Now())
+				if line := (logs.Line{Level: parsed.Level, Message: parsed.Message, Fields: parsed.Fields}); keep(&line) {
+					got = append(got, line.Level+" "+line.Message)
+				}
 			}
 			if diff := cmp.Diff(c.want, got); diff != "" {
 				t.Errorf("(-want +got):\n%s", diff)

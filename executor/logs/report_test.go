@@ -19,9 +19,9 @@ func TestLambdasLinesEncloseTheOutput(t *testing.T) {
 	defer l.Close()
 	defer w.Close()
 	l.Begin("a", Lineage{})
-	l.LambdaStart("a")
+	l.ReportStart("a")
 	fmt.Fprintln(w, "TypeError: a traceback may follow")
-	l.LambdaEnd("a", Report{Init: time.Second, Duration: 1250 * time.Microsecond, Billed: 2 * time.Millisecond, Memory: 256 << 20, Peak: 1<<20 + 1})
+	l.ReportEnd("a", Report{Init: time.Second, Duration: 1250 * time.Microsecond, Billed: 2 * time.Millisecond, Memory: 256 << 20, Peak: 1<<20 + 1})
 	want := []string{
 		fmt.Sprint("START RequestId: a Version: ", testSource.Version), "TypeError: a traceback may follow", "END RequestId: a",
 		"REPORT RequestId: a\tInit Duration: 1000.00 ms\tDuration: 1.25 ms\tBilled Duration: 2 ms\tMemory Size: 256 MB\tMax Memory Used: 2 MB",
@@ -39,13 +39,13 @@ func TestDeferredLinesReachTheDisk(t *testing.T) {
 		"another line": func(_ *Store, l *Instance) { l.Platform("stopping") },
 		"too many": func(_ *Store, l *Instance) {
 			for range maxDeferred {
-				l.LambdaStart("b")
+				l.ReportStart("b")
 			}
 		},
 	} {
 		s := testStore(t, nil)
 		l := s.Instance(testSource, "i-1")
-		l.LambdaStart("a")
+		l.ReportStart("a")
 		cause(s, l)
 		if text, err := os.ReadFile(l.into.Load().path(1)); strings.Count(string(text), "START RequestId: a ") != 1 {
 			t.Errorf("after %s, the file has %q (%v)", name, text, err)
@@ -67,9 +67,9 @@ func TestEndOfOneCallSplitsNoTracebackOfAnother(t *testing.T) {
 		l.Begin("a", Lineage{})
 		l.Begin("b", Lineage{})
 		fmt.Fprintln(w, "\x1eb\x1fTypeError: no")
-		l.LambdaEnd("a", Report{})
+		l.ReportEnd("a", Report{})
 		fmt.Fprintln(w, "\x1eb\x1f    at f (f.js:1)")
-		l.LambdaEnd("b", Report{})
+		l.ReportEnd("b", Report{})
 		if got := query(t, s, Query{App: testSource.App, Function: testSource.Function, RequestID: "b"}); got[0] != "TypeError: no\n    at f (f.js:1)" {
 			t.Errorf("got %q", got)
 		}

@@ -11,11 +11,11 @@ import (
 	"github.com/covey-dev/covey/internal/runtimeinfo"
 )
 
-// twoWorkerVersions returns a state in which version 2 of shop/web is live.
-func twoWorkerVersions(t *testing.T, data string) *statetest.Cluster {
+// twoVersions returns a state in which version 2 of shop/web is live.
+func twoVersions(t *testing.T, single bool) *statetest.Cluster {
 	c := statetest.New(t)
 	for range 2 {
-		c.Deploy("shop", "web", &clusterpb.VersionConfig{Runtime: runtimeinfo.Workerd, Labels: map[string]string{state.WorkerDataLabel: data}})
+		c.Deploy("shop", "web", &clusterpb.VersionConfig{Runtime: runtimeinfo.Workerd, SingleVersion: single, StateBucket: "web-state"})
 	}
 	return c
 }
@@ -24,10 +24,10 @@ func webAlias(a *clusterpb.Alias) *clusterpb.Command {
 	return &clusterpb.Command{Op: &clusterpb.Command_PutAlias{PutAlias: &clusterpb.PutAlias{App: "shop", Function: "web", Alias: a}}}
 }
 
-func TestWorkerWithStateRefusesWhatNeedsTwoVersions(t *testing.T) {
+func TestSingleVersionRefusesWhatNeedsTwoVersions(t *testing.T) {
 	t.Parallel()
-	for data, owns := range map[string]bool{"": false, "R2 bucket a": false, "R2 bucket a, Durable Objects b": true, "D1 database c": true} {
-		view := twoWorkerVersions(t, data).View()
+	for _, single := range []bool{false, true} {
+		view := twoVersions(t, single).View()
 		config := view.Function("shop", "web").Newest().Config
 		for want, cmd := range map[string]*clusterpb.Command{
 			"another alias": webAlias(&clusterpb.Alias{Name: "previous", Version: 2}),
@@ -40,22 +40,42 @@ func TestWorkerWithStateRefusesWhatNeedsTwoVersions(t *testing.T) {
 				Trigger: &clusterpb.Trigger{App: "shop", Name: "t", Function: "web", Qualifier: "2"},
 			}}}}},
 		} {
-			if err := view.Admit(cmd, nil); strings.Contains(err.String(), want) != owns {
-				t.Errorf("with the data %q, %s: got %v", data, want, err)
+			if err := view.Admit(cmd, nil); strings.Contains(err.String(), want) != single {
+				t.Errorf("with single_version %t, %s: got %v", single, want, err)
 			}
 		}
 		if err := view.Admit(webAlias(&clusterpb.Alias{Name: "live", Version: 1}), nil); err != nil {
-			t.Errorf("with the data %q, a rollback got %v", data, err)
+			t.Errorf("with single_version %t, a rollback got %v", single, err)
 		}
 	}
 }
 
 func TestOnlyTheLiveVersionResolves(t *testing.T) {
 	t.Parallel()
-	view := twoWorkerVersions(t, "Durable Objects b").View()
+	view := twoVersions(t, true).View()
 	for qualifier, want := range map[string]error{"": nil, "live": nil, "2": nil, state.Latest: nil, "1": state.ErrSidelined} {
 		if v, err := view.Resolve("shop", "web", qualifier, 0); !errors.Is(err, want) || err == nil && v.Key.Number != 2 {
 			t.Errorf("%q: got %v, %v", qualifier, v, err)
 		}
+	}
+}
+
+func TestAnyVersionProtectsItsStateBucket(t *testing.T) {
+	t.Parallel()
+	c := twoVersions(t, false)
+	c.Deploy("shop", "web", nil)
+	for bucket, want := range map[string]bool{"web-state": true, "files": false, "": false} {
+		if got := c.View().IsStateBucket("shop", bucket); got != want {
+			t.Errorf("%q: got %t", bucket, got)
+		}
+	}
+}
+
+func TestSingleVersionNeedsARuntimeThatHandsOver(t *testing.T) {
+	t.Parallel()
+	config := state.WithDefaults(&clusterpb.VersionConfig{Runtime: runtimeinfo.HTTP, SingleVersion: true})
+	cmd := &clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: &clusterpb.Deploy{App: "shop", Name: "web", Config: config}}}
+	if refusal := statetest.New(t).View().Admit(cmd, nil); !strings.Contains(refusal.String(), "single_version needs") {
+		t.Errorf("got %v", refusal)
 	}
 }

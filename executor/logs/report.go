@@ -14,13 +14,13 @@ type Report struct {
 	Memory, Peak int64
 }
 
-// LambdaStart logs Lambda's START line. Call it after Begin.
-func (l *Instance) LambdaStart(requestID string) {
+// ReportStart logs Lambda's START line. Call it after Begin.
+func (l *Instance) ReportStart(requestID string) {
 	l.note(requestID, "START RequestId: "+requestID+" Version: "+strconv.FormatUint(l.source.Version, 10))
 }
 
-// LambdaEnd logs the call's pending output, and then Lambda's END and REPORT lines. Call it before End.
-func (l *Instance) LambdaEnd(requestID string, r Report) {
+// ReportEnd logs the call's pending output, and then Lambda's END and REPORT lines. Call it before End.
+func (l *Instance) ReportEnd(requestID string, r Report) {
 	l.Flush()
 	for _, o := range l.outputs {
 		if o.holdsEntryOf(requestID) { // the traceback of another call may still grow

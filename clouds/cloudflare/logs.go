@@ -1,9 +1,13 @@
-package logs
+package cloudflare
 
 import (
 	"bytes"
 	"regexp"
 	"strings"
+	"sync"
+
+	"github.com/covey-dev/covey/executor/logs"
+	"github.com/covey-dev/covey/node"
 )
 
 // The stages at which workerd reports one exception. Any of them may be missing.
@@ -25,6 +29,23 @@ var (
 	engineOwnFrame = regexp.MustCompile(`\n +at (.* \()?covey-internal/`)
 )
 
+// Configure makes a node's logs show each exception of a Worker once.
+func Configure(cfg *node.Config) { cfg.NewLogFilter = newLogFilter }
+
+// newLogFilter applies tidy to the lines that workerd itself has written.
+func newLogFilter() logs.Filter {
+	var mu sync.Mutex
+	var last workerdReport // guarded by mu
+	return func(line *logs.Line) bool {
+		if !bytes.Contains(line.Fields, engineSource) {
+			return true
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		return last.tidy(line)
+	}
+}
+
 // workerdReport is the exception that an instance has logged last.
 type workerdReport struct {
 	text  string
@@ -32,7 +53,7 @@ type workerdReport struct {
 }
 
 // tidy turns workerd's reports of an exception into one error with its stack. It returns false for a repetition.
-func (last *workerdReport) tidy(line *Line) (keep bool) {
+func (last *workerdReport) tidy(line *logs.Line) (keep bool) {
 	line.Message = engineAddresses.ReplaceAllString(line.Message, "")
 	if m := engineThrown.FindStringSubmatch(line.Message); m != nil {
 		*last = workerdReport{m[1], stageThrown}
@@ -56,14 +77,4 @@ func (last *workerdReport) tidy(line *Line) (keep bool) {
 	line.Message = "Uncaught " + last.text
 	line.Fields = nil
 	return true
-}
-
-// keepsEngineLine applies tidy if workerd wrote the line.
-func (l *Instance) keepsEngineLine(line *Line) bool {
-	if !bytes.Contains(line.Fields, engineSource) {
-		return true
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.report.tidy(line)
 }
