@@ -23,107 +23,61 @@ import (
 	"github.com/covey-dev/covey/scheduler/assign"
 )
 
-// Limits on the attempts of one invocation.
-const (
-	// maxSends limits the number of nodes tried. After this many refusals, the cluster
-	// is overloaded.
-	maxSends = 12
-	// maxUnknown limits the retries of an idempotent function after an unknown outcome.
-	// Otherwise a payload that crashes its instance would crash one after another.
-	maxUnknown = 2
-	// retryAfter is the delay suggested to a caller that every node refused.
-	retryAfter = time.Second
-)
+// retryAfter is the delay suggested to a caller that every node refused.
+const retryAfter = time.Second
 
 // attempt sends the call until a node serves it or no retry is allowed.
 func (r *run) attempt(ctx context.Context) (*plugins.Result, error) {
-	var exclude, crowded []state.NodeID
-	var last error
-	hops := 0
-	number := uint32(1)
 	for {
 		if r.call.Queue != "" && r.path.cfg.Closed() {
 			return nil, plugins.ErrDraining // an event that began elsewhere now would only be interrupted
 		}
 		if r.followLive() {
-			exclude = nil
-			crowded = nil
+			r.search = r.search.forAnotherVersion()
 		}
-		var d scheduler.Decision
-		err := scheduler.ErrNoNode
-		exhausted := len(exclude)+len(crowded) >= maxSends
-		if !exhausted {
-			d, err = r.place(hops, exclude, crowded)
-		}
+		d, err := r.place()
 		if err != nil {
-			if !r.awaitNode(ctx, last, exhausted) {
-				break
+			if !r.awaitNode(ctx) {
+				return r.wait(ctx)
 			}
-			hops = 0
-			exclude = nil
-			crowded = nil
-			last = nil
+			r.search = r.search.forAnotherRound()
 			continue
 		}
 		if d.Prestart != "" {
 			r.prestart(ctx, d.Prestart)
 		}
-		resp, err := r.send(ctx, d, number)
-		switch r.retryVerdict(ctx, err) {
-		case answered:
+		resp, err := r.send(ctx, d)
+		v := r.retryVerdict(ctx, err)
+		if v == answered {
 			return resp, nil
-		case final:
+		}
+		var next step
+		r.search, next = r.search.after(&r.call, r.target.idempotent, failedAttempt{d, v, err})
+		switch next {
+		case failNow:
 			return nil, err
-		case unknown:
-			// The node may only be frozen, so the next call needs a new fencing token. A replay needs
-			// the steps that this attempt has recorded.
-			fenced := r.call.Replay || r.call.Exclusive && !errors.As(err, new(*plugins.ExitError))
-			repeatable := r.target.idempotent && (!r.call.Proxied || r.call.Replayable())
-			if !repeatable || fenced || number > maxUnknown {
-				return nil, &plugins.UnknownOutcomeError{Function: r.target.name, Err: err}
-			}
-			number++
-		case refused:
+		case failUnknown:
+			return nil, &plugins.UnknownOutcomeError{Function: r.target.name, Err: err}
+		case failBusy:
+			return nil, r.noNodeError(err)
+		case placeAgain:
 		}
-		if errors.Is(err, executor.ErrPreparing) { // it costs no hop, or a few new nodes would hide the ready ones
-			r.preparing = err
-			r.saturated = r.saturated || r.call.Queue != ""
-			exclude = append(exclude, d.Node)
-			continue
-		}
-		if !startFailed(last) { // its output tells the caller more than a later refusal
-			last = err
-		}
-		if (r.call.Session != 0 || d.Reason == scheduler.ReasonSession) && errors.Is(err, executor.ErrQueueFull) {
-			return nil, r.noNodeError(err) // another instance would lose the session
-		}
-		if r.call.Queue != "" && errors.Is(err, executor.ErrQueueFull) {
-			r.saturated = true
-		}
-		if errors.Is(err, scheduler.ErrOverloaded) {
-			crowded = append(crowded, d.Node)
-			continue
-		}
-		if !d.Local {
-			hops++
-		}
-		exclude = append(exclude, d.Node)
 	}
-	return r.wait(ctx, last, number)
 }
 
 // wait is the last attempt of a call that every node refused. If memory was the reason,
 // the call queues here for its function's turn. Otherwise one busy function could
 // starve all others.
-func (r *run) wait(ctx context.Context, last error, number uint32) (*plugins.Result, error) {
-	if r.saturated && number == 1 {
+func (r *run) wait(ctx context.Context) (*plugins.Result, error) {
+	last := r.search.last
+	if r.search.saturated && r.search.unknown == 0 {
 		return nil, r.path.saturated(&r.call)
 	}
 	if !errors.Is(last, executor.ErrNoCapacity) || r.target.spec == nil || r.abandoned(ctx) {
 		return nil, r.noNodeError(last)
 	}
 	r.call.Wait = true
-	return r.sendHere(ctx, scheduler.ReasonWait, number)
+	return r.sendHere(ctx, scheduler.ReasonWait)
 }
 
 // saturated returns the error for an event that every node has had enough of. The dispatcher may ask for
@@ -159,12 +113,12 @@ func (r *run) job(ctx context.Context) (*plugins.Result, error) {
 		r.call.Attributes = slices.Clip(r.call.Attributes) // the caller owns the array
 		r.call.Assert(frame.AttributeJob, "true")
 	}
-	return r.sendHere(ctx, scheduler.ReasonJob, 1)
+	return r.sendHere(ctx, scheduler.ReasonJob)
 }
 
 // sendHere makes a last attempt on this node, without asking the placer.
-func (r *run) sendHere(ctx context.Context, why scheduler.Reason, number uint32) (*plugins.Result, error) {
-	resp, err := r.send(ctx, scheduler.Decision{Node: r.path.cfg.Self, Local: true, Reason: why}, number)
+func (r *run) sendHere(ctx context.Context, why scheduler.Reason) (*plugins.Result, error) {
+	resp, err := r.send(ctx, scheduler.Decision{Node: r.path.cfg.Self, Local: true, Reason: why})
 	switch r.retryVerdict(ctx, err) {
 	case answered:
 		return resp, nil
@@ -175,24 +129,29 @@ func (r *run) sendHere(ctx context.Context, why scheduler.Reason, number uint32)
 	case refused:
 	}
 	if r.call.Queue != "" && (errors.Is(err, executor.ErrQueueFull) || errors.Is(err, executor.ErrPreparing)) {
-		r.saturated = true
+		r.search.saturated = true
 		return nil, r.path.saturated(&r.call)
 	}
 	return nil, r.noNodeError(err)
 }
 
-func (r *run) place(hops int, exclude, crowded []state.NodeID) (scheduler.Decision, error) {
+// place asks the placer for a node that the search has not ruled out.
+func (r *run) place() (scheduler.Decision, error) {
+	s := &r.search
+	if s.exhausted() {
+		return scheduler.Decision{}, scheduler.ErrNoNode
+	}
 	r.query = scheduler.Query{
 		Version: r.target.version, Assignment: r.target.assignment,
-		Local: r.path.load(r.target), Start: r.target.start, Hops: hops, Key: r.key, Exclude: exclude, Overloaded: crowded,
-		Avoid: r.avoid, Saturated: r.saturated, Shed: r.shed, Now: time.Now(),
+		Local: r.path.load(r.target), Start: r.target.start, Hops: s.hops, Key: r.key, Exclude: s.exclude, Overloaded: s.crowded,
+		Avoid: r.avoid, Saturated: s.saturated, Shed: r.shed, Now: time.Now(),
 	}
 	if r.session != nil {
 		r.query.Pinned = r.session.node
 	}
 	d, err := r.path.cfg.Placer.Place(&r.query)
 	if err != nil && nested(&r.call) {
-		if node := r.stoppingNode(exclude); node != "" {
+		if node := r.stoppingNode(s.exclude); node != "" {
 			return scheduler.Decision{Node: node, Reason: scheduler.ReasonStopping, Force: true}, nil
 		}
 	}
@@ -280,8 +239,8 @@ func (r *run) noNodeError(last error) error {
 	if selector := state.Selector(cfg); selector != "" { // gossip may not have noticed yet that they are gone
 		reason = "no live node with " + selector + " may run it; see `covey status`"
 	}
-	if r.preparing != nil && !refusedByHolder(last) {
-		last = r.preparing
+	if r.search.preparing != nil && !refusedByHolder(last) {
+		last = r.search.preparing
 	}
 	if last != nil {
 		reason = last.Error()
@@ -307,8 +266,9 @@ type history struct {
 }
 
 // send makes one attempt and records it.
-func (r *run) send(ctx context.Context, d scheduler.Decision, number uint32) (*plugins.Result, error) {
+func (r *run) send(ctx context.Context, d scheduler.Decision) (*plugins.Result, error) {
 	p := r.path
+	number := r.search.unknown + 1
 	begun := time.Now()
 	placed := d.Reason != scheduler.ReasonWait && d.Reason != scheduler.ReasonJob && d.Reason != scheduler.ReasonStopping
 	if placed {

@@ -11,12 +11,13 @@ import (
 const minPreparationBackoff, maxPreparationBackoff = 100 * time.Millisecond, time.Second
 
 // awaitNode pauses a call that no node has taken, if one may take it soon. It reports whether to place the call
-// again. last is the last refusal, if any, and exhausted means that the call has been sent to too many nodes.
-func (r *run) awaitNode(ctx context.Context, last error, exhausted bool) bool {
-	if r.preparing != nil && !refusedByHolder(last) {
+// again.
+func (r *run) awaitNode(ctx context.Context) bool {
+	s := &r.search
+	if s.preparing != nil && !refusedByHolder(s.last) {
 		return r.awaitPreparation(ctx)
 	}
-	return !exhausted && r.awaitShare(ctx, last)
+	return !s.exhausted() && r.awaitShare(ctx, s.last)
 }
 
 // awaitPreparation is awaitNode while nodes prepare the code. The call waits here, and not in the queue
@@ -32,6 +33,6 @@ func (r *run) awaitPreparation(ctx context.Context) bool {
 	if late || !r.preparationWait.Wait(ctx) || !r.refreshTarget() {
 		return false
 	}
-	r.preparing = nil
+	r.search.preparing = nil
 	return true
 }
