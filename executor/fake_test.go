@@ -197,7 +197,10 @@ func (f *fakeInstance) threads() int {
 func (f *fakeInstance) exit(state sandbox.State) {
 	f.once.Do(func() {
 		state.Exited = true
-		f.set(func() { f.state = state })
+		f.set(func() {
+			state.OOM = state.OOM || f.state.OOM // as in the sandbox, the exit keeps the kill of a child
+			f.state = state
+		})
 		close(f.gone)
 	})
 }
