@@ -17,6 +17,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/raftlog"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/internal/integrity"
 )
@@ -106,18 +107,18 @@ const lockTimeout = time.Second
 // takeLock acquires the lock. The kernel releases it when the process exits, even after
 // a crash.
 func takeLock(lock *os.File) error {
-	deadline := time.Now().Add(lockTimeout)
-	for {
+	const pause = 10 * time.Millisecond
+	for waited := time.Duration(0); ; waited += pause {
 		err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 		switch {
 		case err == nil:
 			return nil
 		case !errors.Is(err, syscall.EWOULDBLOCK):
 			return os.NewSyscallError("flock", err)
-		case time.Now().After(deadline):
+		case waited >= lockTimeout:
 			return ErrLocked
 		}
-		<-time.After(10 * time.Millisecond)
+		backoff.SleepThread(pause)
 	}
 }
 

@@ -48,7 +48,7 @@ func (n *Node) giveNotice() time.Duration {
 	n.keeper.HandOver(context.Background())
 	if watched && n.cfg.ShutdownDelay > 0 {
 		n.log.Info().Stringer("delay", n.cfg.ShutdownDelay).Msg("waiting for load balancers to notice")
-		<-time.After(n.cfg.ShutdownDelay - time.Since(began))
+		<-time.After(n.cfg.ShutdownDelay - time.Since(began)) // sleeps for the whole delay, whatever happens
 	}
 	timeout := n.drainTimeout()
 	if n.cluster.Ephemeral() { // its machine's time runs from the signal, but the last calls need some too

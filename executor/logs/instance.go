@@ -371,7 +371,7 @@ func (o *output) run() {
 func (o *output) throttle() {
 	if o.dropped.Load() >= dropBurst {
 		o.dropped.Store(0)
-		<-time.After(dropPause)
+		<-time.After(dropPause) // sleeps to slow the writer, and waits for nothing
 	}
 }
 

@@ -163,7 +163,7 @@ func (l *Link) accept(deadline time.Time) error {
 	_ = l.listener.SetDeadline(deadline) // fails only after Close
 	conn, err := l.listener.AcceptTCP()
 	if errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE) {
-		<-time.After(acceptBackoff) // the function is already connected, so keep trying
+		<-time.After(acceptBackoff) // sleeps only with a real network; the function is already connected, so keep trying
 		return nil
 	} else if err != nil {
 		return err

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"syscall"
 
 	"go.etcd.io/bbolt"
 )
@@ -22,12 +23,11 @@ func Prepare(path string, verify func(*Verifier) error) error {
 		return err
 	}
 	defer v.Close()
-	// A reader takes the lock, and reads only the meta pages.
-	lock, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: Options().Timeout})
+	unlock, err := lockShared(path)
 	if err != nil {
-		return fmt.Errorf("open %s: %w", path, err)
+		return err
 	}
-	defer lock.Close()
+	defer unlock()
 	if err := v.readMeta(); err != nil { // the previous owner may have committed meanwhile
 		return err
 	}
@@ -39,6 +39,24 @@ func Prepare(path string, verify func(*Verifier) error) error {
 		return err
 	}
 	return errors.Join(v.storeFreelist(file), file.Close())
+}
+
+// lockShared takes the lock of a file as a reader, which reads only the meta pages.
+func lockShared(path string) (unlock func(), _ error) {
+	var file *os.File
+	open := func(name string, flag int, mode os.FileMode) (_ *os.File, err error) {
+		file, err = os.OpenFile(name, flag, mode)
+		return file, err
+	}
+	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: Options().Timeout, OpenFile: open})
+	if err != nil {
+		return nil, fmt.Errorf("open %s: %w", path, err)
+	}
+	return func() {
+		// bbolt only closes a reader's file. A child that has yet to exec would keep the lock from the next writer.
+		_ = syscall.Flock(int(file.Fd()), syscall.LOCK_UN)
+		_ = db.Close() // read-only
+	}, nil
 }
 
 // storeFreelist commits as bbolt does: it syncs new pages, and then replaces the older meta page.

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 const (
@@ -29,7 +31,7 @@ func awaitWriters(path string) {
 		if !errors.Is(err, unix.EAGAIN) {
 			break
 		}
-		time.Sleep(delay)
+		backoff.SleepThread(delay)
 		delay = min(2*delay, maxBackoff)
 	}
 	_, _ = unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_UNLCK) // fails harmlessly without a lease
