@@ -3,11 +3,8 @@ package cli
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"io"
 	"net/http"
-	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -15,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/cmd/covey/maprun"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -79,45 +77,6 @@ func fakeMapping(mux *http.ServeMux) {
 	})
 }
 
-func TestJournalKeepsWhatPrecedesATornRecord(t *testing.T) {
-	t.Parallel()
-	path := filepath.Join(t.TempDir(), "journal")
-	add := func(key string) *mapJournal {
-		j, err := openJournal(path, 0o600)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(j.close)
-		if err := errors.Join(j.begin(mapOrigin{Run: key}), j.append(mapRecord{Key: []byte(key), Bytes: 3}, strings.NewReader("a\nb")), j.sync()); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := openJournal(path, 0o600); !errors.Is(err, errJournalLocked) {
-			t.Errorf("a second run got %v", err)
-		}
-		return j
-	}
-	first := add("one")
-	first.close()
-	add("two").close()
-	whole, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for cut := first.size; cut < int64(len(whole)); cut += 7 {
-		if err := os.WriteFile(path, whole[:cut], 0o600); err != nil {
-			t.Fatal(err)
-		}
-		add("three").close()
-		j := add("four")
-		for key, want := range map[string]bool{"one": true, "two": false, "three": true} {
-			if record, result := j.find([]byte(key)); (record != nil) != want || want && sumOf(result) != sumOf(strings.NewReader("a\nb")) {
-				t.Errorf("after a cut at %d, %s has the record %+v", cut, key, record)
-			}
-		}
-		j.close()
-	}
-}
-
 func TestProgressLineShowsRateFailuresAndTimeLeft(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -138,36 +97,6 @@ func TestProgressLineShowsRateFailuresAndTimeLeft(t *testing.T) {
 	}
 }
 
-func TestKeyThatIsNoFileBelowTheFolderFailsAlone(t *testing.T) {
-	t.Parallel()
-	for _, key := range []string{"", ".", "../a", "/a", "a//b", "a/", journalFile, ".COVEY-MAP", "a/.Git/config", "a\x00", "a/" + strings.Repeat("b", 256)} {
-		var in client.MapInput
-		new(mapFolder).prepare(key, &in)
-		if in.Err == nil {
-			t.Errorf("%q may name a result", key)
-		}
-	}
-}
-
-func TestKeyThatAnotherResultBlocksFailsAlone(t *testing.T) {
-	t.Parallel()
-	folder := &mapFolder{dir: t.TempDir()}
-	if err := errors.Join(os.WriteFile(folder.locate("file"), nil, 0o600), os.Mkdir(folder.locate("folder"), 0o700)); err != nil {
-		t.Fatal(err)
-	}
-	var failed []string
-	for key := range strings.FieldsSeq("a a.txt a/b a/c/d ab/c file/a folder folder/a") {
-		var in client.MapInput
-		folder.prepare(key, &in)
-		if in.Err != nil {
-			failed = append(failed, key)
-		}
-	}
-	if got, want := strings.Join(failed, " "), "a/b a/c/d file/a folder"; got != want {
-		t.Errorf("%q have failed, want %q", got, want)
-	}
-}
-
 func TestMediaTypeSelectsTheFieldOfAResponse(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ contentType, body, want string }{
@@ -180,23 +109,11 @@ func TestMediaTypeSelectsTheFieldOfAResponse(t *testing.T) {
 		{"", "twelve", `"text":"twelve"`},
 		{"", "\xff", `"base64":"/w=="`},
 	} {
-		line := mapLine{mapOutcome: mapOutcome{ContentType: c.contentType}}
+		line := mapLine{Outcome: maprun.Outcome{ContentType: c.contentType}}
 		line.setResponse([]byte(c.body))
 		if got, err := json.Marshal(line); err != nil || !strings.Contains(string(got), c.want) {
 			t.Errorf("%q of the type %q gives %s, %v; want %s", c.body, c.contentType, got, err, c.want)
 		}
-	}
-}
-
-func TestJournalThatIsALinkIsRefused(t *testing.T) {
-	t.Parallel()
-	folder := &mapFolder{dir: t.TempDir()}
-	if err := os.Symlink(filepath.Join(t.TempDir(), "profile"), folder.locate(journalFile)); err != nil {
-		t.Fatal(err)
-	}
-	if j, _, err := folder.open(); err == nil {
-		j.close()
-		t.Error("the run would overwrite the link's target")
 	}
 }
 

@@ -11,12 +11,12 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
 
+	"github.com/covey-dev/covey/cmd/covey/maprun"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -30,8 +30,7 @@ const (
 // mapOutput writes the results, the progress and the summary of `covey map`.
 type mapOutput struct {
 	*printer
-	source   *mapSource
-	store    *mapStore
+	opts     *client.MapOptions
 	failures mapFailures
 	names    map[string]string // of nodes, by ID
 	// listNodes returns the names of the present nodes.
@@ -41,7 +40,6 @@ type mapOutput struct {
 	stdout   *bufio.Writer
 	meter    *meter
 	began    time.Time
-	version  uint64
 	// interactive is set if the results go to a terminal, which they share with the progress.
 	interactive bool
 }
@@ -55,20 +53,7 @@ type mapLine struct {
 	Text   *string         `json:"text,omitempty"`
 	Base64 []byte          `json:"base64,omitempty"`
 	Output string          `json:"output,omitempty"`
-	mapOutcome
-}
-
-// mapOutcome describes an input's call.
-type mapOutcome struct {
-	Error     string        `json:"error,omitempty"`
-	ErrorType string        `json:"error_type,omitempty"`
-	ID        string        `json:"id,omitempty"`
-	Version   uint64        `json:"version"`
-	Node      string        `json:"node,omitempty"`
-	Attempts  uint32        `json:"attempts,omitempty"`
-	Took      wire.Duration `json:"took_ms,omitempty"`
-	// ContentType is that of the response, unless the input was part of a batch.
-	ContentType string `json:"content_type,omitempty"`
+	maprun.Outcome
 }
 
 // mapSummary is the last line that `covey map -o json` prints to standard error, before any error.
@@ -93,18 +78,20 @@ type mapNode struct {
 	Took   wire.Duration `json:"took_ms"`
 }
 
-func newMapOutput(ctx context.Context, p *printer, c *client.Client, store *mapStore) *mapOutput {
-	o := &mapOutput{
-		printer: p, source: store.source, store: store, names: nodeNames(ctx, c), listNodes: func() map[string]string { return nodeNames(ctx, c) },
-		stdout: bufio.NewWriter(p.env.Stdout), meter: p.meter(), began: time.Now(), version: store.opts.Version,
-	}
+func newMapOutput(p *printer, opts *client.MapOptions) *mapOutput {
+	o := &mapOutput{printer: p, opts: opts, stdout: bufio.NewWriter(p.env.Stdout), meter: p.meter(), interactive: terminal(p.env.Stdout)}
 	if terminal(p.env.Stderr) { // also with -o json, whose results usually go to a file
 		o.meter.to.Terminal = unescaped(p.env.Stderr)
 	}
-	o.failures = mapFailures{say: o.note, log: func(call *wire.Invocation) []string { return lastLogLines(ctx, c, call, o.version) }}
-	o.interactive = terminal(p.env.Stdout)
-	store.say = o.note
 	return o
+}
+
+// begin must precede the first result.
+func (o *mapOutput) begin(ctx context.Context, c *client.Client) {
+	o.listNodes = func() map[string]string { return nodeNames(ctx, c) }
+	o.names = o.listNodes()
+	o.failures = mapFailures{say: o.note, log: func(call *wire.Invocation) []string { return lastLogLines(ctx, c, call, o.opts.Version) }}
+	o.began = time.Now()
 }
 
 // note writes a line to standard error, in place of the progress.
@@ -113,52 +100,25 @@ func (o *mapOutput) note(format string, args ...any) {
 	o.say(format, args...)
 }
 
-// result saves an input's outcome, and prints it.
-func (o *mapOutput) result(ctx context.Context, r client.MapResult) (err error) {
-	line := mapLine{Line: r.Number, File: r.Name, Status: wire.InvocationSucceeded}
-	response := io.NewSectionReader(bytes.NewReader(r.Body), 0, int64(len(r.Body)))
-	if r.File != "" && o.store.to == nil {
-		file, err := os.Open(r.File)
-		if err != nil {
-			return err
-		}
-		defer file.Close()
-		response = io.NewSectionReader(file, 0, r.Call.Bytes)
-	}
-	switch {
-	case r.Saved && r.Err == nil && o.store.to != nil:
-		return nil
-	case r.Saved:
-		line.mapOutcome, response, err = o.store.load(r)
-		if err == nil && o.store.to != nil {
-			err = o.store.to.remove(ctx, o.source.resultName(r.Name, r.Number))
-		}
-	default:
-		line.mapOutcome = o.outcomeOf(r)
-		line.Output, err = o.store.save(ctx, r, line.mapOutcome, response)
-	}
-	if err != nil {
-		return fmt.Errorf("save a result: %w", err)
-	}
+// result prints an input's outcome.
+func (o *mapOutput) result(r client.MapResult, report maprun.Report) error {
+	line := mapLine{Line: r.Number, File: r.Name, Status: wire.InvocationSucceeded, Output: report.Output, Outcome: report.Outcome}
 	if r.Err != nil {
 		line.Status = wire.InvocationFailed
 	}
-	if r.Err != nil || o.store.to != nil {
-		response = nil
-	}
-	if o.interactive && (o.json() || response != nil) {
+	if o.interactive && (o.json() || report.Response != nil) {
 		o.meter.clear()
 		defer o.stdout.Flush() // the next write returns its error
 	}
-	return o.print(line, response)
+	return o.print(line, report.Response)
 }
 
-func (o *mapOutput) outcomeOf(r client.MapResult) mapOutcome {
-	outcome := mapOutcome{Version: o.version}
+func (o *mapOutput) outcomeOf(r client.MapResult) maprun.Outcome {
+	outcome := maprun.Outcome{Version: o.opts.Version}
 	if r.Call != nil {
-		outcome = mapOutcome{ID: r.Call.ID, Version: cmp.Or(r.Call.Version, o.version), Node: o.nodeName(r.Call.Node), Attempts: r.Call.Attempts, Took: r.Call.Took}
+		outcome = maprun.Outcome{ID: r.Call.ID, Version: cmp.Or(r.Call.Version, o.opts.Version), Node: o.nodeName(r.Call.Node), Attempts: r.Call.Attempts, Took: r.Call.Took}
 	}
-	if r.Call != nil && r.Err == nil && o.source.batch == 0 {
+	if r.Call != nil && r.Err == nil && o.opts.Batch == 0 {
 		outcome.ContentType = fmt.Sprintf("%.200s", r.Call.ContentType)
 	}
 	if r.Err != nil {
@@ -196,7 +156,7 @@ func (o *mapOutput) print(line mapLine, response *io.SectionReader) error {
 // setResponse puts a response into the field for its media type. Only without a type does the content decide,
 // because Lambda's runtimes and most programs name none for their JSON.
 func (l *mapLine) setResponse(body []byte) {
-	mayBeJSON := l.ContentType == "" || isJSONType(l.ContentType)
+	mayBeJSON := l.ContentType == "" || maprun.IsJSONType(l.ContentType)
 	mayBeText := mayBeJSON || strings.HasPrefix(l.ContentType, "text/") || len(body) == 0 // an empty base64 would be omitted
 	switch {
 	case !mayBeText || !utf8.Valid(body):
@@ -260,7 +220,7 @@ func (o *mapOutput) progress(p client.MapProgress) {
 		o.note("waiting for %s", cell(p.WaitsFor))
 	}
 	o.waitsFor = p.WaitsFor
-	o.meter.update("%s", progressLine(p, int(o.source.total.Load()), time.Since(o.began)))
+	o.meter.update("%s", progressLine(p, o.opts.Total(), time.Since(o.began)))
 }
 
 // progressLine draws the bar. total is 0 while it is unknown. The rate leaves out what had finished earlier.
@@ -315,7 +275,7 @@ func (o *mapOutput) end(run string, p client.MapProgress, complete bool) error {
 
 func (o *mapOutput) summarize(run string, p client.MapProgress, complete bool) error {
 	summary := mapSummary{
-		Run: run, Version: o.version, Succeeded: p.Succeeded, Failed: p.Failed, Earlier: p.Earlier, Cancelled: p.Cancelled, Left: p.Left,
+		Run: run, Version: o.opts.Version, Succeeded: p.Succeeded, Failed: p.Failed, Earlier: p.Earlier, Cancelled: p.Cancelled, Left: p.Left,
 		Took: wire.Duration(time.Since(o.began)), Complete: complete, Nodes: []mapNode{},
 	}
 	calls := 0

@@ -1,4 +1,4 @@
-package cli
+package maprun
 
 import (
 	"bufio"
@@ -17,21 +17,22 @@ import (
 	"sync/atomic"
 	"unicode/utf8"
 
+	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/project"
 )
 
-// maxMapLine is the longest line or pipe that `covey map` reads, since it holds those in memory. A file may have any size.
-const maxMapLine = 64 << 20
+// maxLine is the longest line or pipe that `covey map` reads, since it holds those in memory. A file may have any size.
+const maxLine = 64 << 20
 
-var errLineTooLong = fmt.Errorf("it is larger than %s; make it a file of its own", size(maxMapLine))
+var errLineTooLong = fmt.Errorf("it is larger than %s; make it a file of its own", setting.Rounded(maxLine))
 
-// mapSource reads the inputs of `covey map`: lines, the files at and below paths, or the objects below a prefix.
-type mapSource struct {
-	*mapFlags
+// source reads the inputs of `covey map`: lines, the files at and below paths, or the objects below a prefix.
+type source struct {
+	*Config
 	lines  io.Reader
 	paths  []string
-	prefix *entry
 	client *client.Client
 	// root is the deepest folder that holds all paths, or BUCKET: and the prefix up to its last slash.
 	root  string
@@ -45,62 +46,56 @@ type mapSource struct {
 	err error
 }
 
-// openMapSource checks the paths of the inputs.
-func (sess *session) openMapSource(stdin io.Reader, paths []string, flags *mapFlags, app string) (_ *mapSource, err error) {
-	s := &mapSource{mapFlags: flags, close: func() {}}
-	if len(paths) == 1 {
-		if s.prefix, err = sess.mapPrefix(paths[0], app); err != nil {
-			return nil, err
-		}
-	}
+// openSource checks the paths of the inputs.
+func openSource(cfg *Config) (_ *source, err error) {
+	s := &source{Config: cfg, close: func() {}}
+	paths := cfg.Paths
 	switch {
-	case s.prefix != nil:
-		s.root = s.prefix.source + ":" + s.prefix.key[:strings.LastIndexByte(s.prefix.key, '/')+1]
-	case len(paths) == 0 && terminal(stdin):
-		return nil, usagef("there are no inputs; name files, a folder or BUCKET:PREFIX, or pipe lines of JSON to standard input")
+	case s.Objects != nil:
+		s.root = s.Objects.Bucket + ":" + s.Objects.Key[:strings.LastIndexByte(s.Objects.Key, '/')+1]
 	case len(paths) == 0, len(paths) == 1 && paths[0] == "-":
-		s.lines = stdin
+		s.lines = cfg.Stdin
 	case len(paths) == 1 && (filepath.Ext(paths[0]) == ".jsonl" || filepath.Ext(paths[0]) == ".ndjson"):
 		file, err := os.Open(paths[0])
 		if err != nil {
-			return nil, usagef("read inputs: %w", err)
+			return nil, project.Inputf("read inputs: %w", err)
 		}
 		s.lines = file
 		s.close = func() { _ = file.Close() }
 	default:
 		s.paths = paths
 		if s.root, err = commonFolder(paths); err != nil {
-			return nil, usagef("read inputs: %w", err)
+			return nil, project.Inputf("read inputs: %w", err)
 		}
 	}
-	if flags.batch > 0 && (s.prefix != nil || flags.outPrefix != nil) {
-		return nil, usagef("--batch joins inputs and divides results on this computer, so neither can be in a bucket")
+	if cfg.Batch > 0 && (cfg.Objects != nil || cfg.OutPrefix != nil) {
+		return nil, project.Inputf("--batch joins inputs and divides results on this computer, so neither can be in a bucket")
 	}
 	return s, nil
 }
 
 // count finds the number of inputs, unless they come from a pipe.
-func (s *mapSource) count(ctx context.Context, c *client.Client) error {
+func (s *source) count(ctx context.Context, c *client.Client) error {
 	s.client = c
 	if file, ok := s.lines.(*os.File); ok {
 		s.total.Store(countLines(file))
 	}
 	s.eachFile(func(string, error) bool { s.total.Add(1); return true })
-	if s.prefix == nil {
+	if s.Objects == nil {
 		return nil
 	}
 	if err := s.eachInputObject(ctx, func(client.MapInput) bool { s.total.Add(1); return true }); err != nil {
 		return err
 	}
 	if s.total.Load() == 0 {
-		return usagef("the bucket %s has no inputs whose keys begin with %q", s.prefix.source, s.prefix.key)
+		return project.Inputf("the bucket %s has no inputs whose keys begin with %q", s.Objects.Bucket, s.Objects.Key)
 	}
 	return nil
 }
 
-func (s *mapSource) description() string {
+func (s *source) description() string {
 	switch {
-	case s.prefix != nil:
+	case s.Objects != nil:
 		return "objects below " + s.root
 	case s.root != "":
 		return "files below " + s.root
@@ -109,11 +104,11 @@ func (s *mapSource) description() string {
 }
 
 // resultName returns the name of an input's result: its line's number, or its path below root.
-func (s *mapSource) resultName(name string, number uint32) string {
+func (s *source) resultName(name string, number uint32) string {
 	if name == "" {
 		return fmt.Sprintf("%06d", number)
 	}
-	if s.prefix != nil {
+	if s.Objects != nil {
 		return name[len(s.root):]
 	}
 	absolute, _ := filepath.Abs(name) // commonFolder has found the working directory
@@ -158,12 +153,12 @@ func countLines(file *os.File) (n int64) {
 }
 
 // stream sends the inputs until they or ctx end. Each passes through prepare first.
-func (s *mapSource) stream(ctx context.Context, prepare func(*client.MapInput)) <-chan client.MapInput {
+func (s *source) stream(ctx context.Context, prepare func(*client.MapInput)) <-chan client.MapInput {
 	inputs := make(chan client.MapInput)
 	var read int64
 	send := func(in client.MapInput) bool {
 		read++
-		if in.Err == nil && s.batch > 0 {
+		if in.Err == nil && s.Batch > 0 {
 			asElement(&in)
 		}
 		prepare(&in)
@@ -178,11 +173,11 @@ func (s *mapSource) stream(ctx context.Context, prepare func(*client.MapInput)) 
 	go func() {
 		defer close(inputs)
 		switch {
-		case s.prefix != nil:
+		case s.Objects != nil:
 			s.err = s.eachInputObject(ctx, send)
 		case s.lines != nil:
 			s.err = eachLine(s.lines, func(number uint32, line []byte, err error) bool {
-				in := client.MapInput{Number: number, Body: line, ContentType: s.contentType, Err: err}
+				in := client.MapInput{Number: number, Body: line, ContentType: s.ContentType, Err: err}
 				if err == nil {
 					checkLine(&in)
 				}
@@ -205,19 +200,19 @@ func (s *mapSource) stream(ctx context.Context, prepare func(*client.MapInput)) 
 }
 
 // eachInputObject skips the run's own results.
-func (s *mapSource) eachInputObject(ctx context.Context, visit func(client.MapInput) bool) error {
-	return eachObject(ctx, s.client, *s.prefix, func(o client.ObjectInfo) bool {
-		if out := s.outPrefix; out != nil && out.source == s.prefix.source && strings.HasPrefix(o.Key, out.key) {
+func (s *source) eachInputObject(ctx context.Context, visit func(client.MapInput) bool) error {
+	return eachObject(ctx, s.client, *s.Objects, func(o client.ObjectInfo) bool {
+		if out := s.OutPrefix; out != nil && out.Bucket == s.Objects.Bucket && strings.HasPrefix(o.Key, out.Key) {
 			return true
 		}
-		object := &wire.ObjectRef{Bucket: s.prefix.source, Key: o.Key, ETag: o.ETag}
+		object := &wire.ObjectRef{Bucket: s.Objects.Bucket, Key: o.Key, ETag: o.ETag}
 		return visit(client.MapInput{Name: object.Bucket + ":" + o.Key, Object: object, Size: o.Bytes, ContentType: s.typeOf(o.Key)})
 	})
 }
 
 // asElement makes an input an element of an array: JSON as it is, and other text as a string.
 func asElement(in *client.MapInput) {
-	if in.ContentType == "" || isJSONType(in.ContentType) {
+	if in.ContentType == "" || IsJSONType(in.ContentType) {
 		return
 	}
 	if !utf8.Valid(in.Body) {
@@ -236,7 +231,7 @@ func eachLine(r io.Reader, visit func(number uint32, line []byte, err error) boo
 		for errors.Is(err, bufio.ErrBufferFull) {
 			var part []byte
 			part, err = lines.ReadSlice('\n')
-			if len(line) <= maxMapLine {
+			if len(line) <= maxLine {
 				line = append(line, part...)
 			}
 		}
@@ -247,7 +242,7 @@ func eachLine(r io.Reader, visit func(number uint32, line []byte, err error) boo
 			line = bytes.TrimPrefix(line, []byte("\ufeff")) // programs on Windows write a byte order mark
 		}
 		more := true
-		if len(line) > maxMapLine {
+		if len(line) > maxLine {
 			more = visit(number, nil, errLineTooLong)
 		} else if len(bytes.TrimSpace(line)) > 0 {
 			more = visit(number, bytes.TrimRight(line, "\r\n"), nil)
@@ -260,7 +255,7 @@ func eachLine(r io.Reader, visit func(number uint32, line []byte, err error) boo
 
 // checkLine fails a line that should be JSON and is not.
 func checkLine(in *client.MapInput) {
-	if in.ContentType != "" && !isJSONType(in.ContentType) {
+	if in.ContentType != "" && !IsJSONType(in.ContentType) {
 		return
 	}
 	in.Body = bytes.TrimSpace(in.Body) // in other text, a tab may end an empty column
@@ -269,14 +264,15 @@ func checkLine(in *client.MapInput) {
 	}
 }
 
-func isJSONType(contentType string) bool {
+// IsJSONType reports whether a media type is JSON, or is based on it.
+func IsJSONType(contentType string) bool {
 	media, _, _ := strings.Cut(contentType, ";")
 	return strings.HasSuffix(media, "/json") || strings.HasSuffix(media, "+json")
 }
 
 // eachFile visits the files at and below the paths, until visit returns false. Below a path it follows
 // links only to files, and skips hidden names and the folder of results.
-func (s *mapSource) eachFile(visit func(path string, err error) bool) {
+func (s *source) eachFile(visit func(path string, err error) bool) {
 	more := true
 	for _, top := range s.paths {
 		if info, err := os.Stat(top); err != nil || !info.IsDir() {
@@ -291,7 +287,7 @@ func (s *mapSource) eachFile(visit func(path string, err error) bool) {
 			case err != nil:
 				more = visit(path, err)
 			case path == top:
-			case entry.IsDir() && (entry.Name()[0] == '.' || sameFile(path, s.outDir)):
+			case entry.IsDir() && (entry.Name()[0] == '.' || sameFile(path, s.OutDir)):
 				return fs.SkipDir
 			case entry.Name()[0] != '.' && s.isInput(path, entry):
 				more = visit(path, nil)
@@ -309,27 +305,27 @@ func sameFile(a, b string) bool {
 
 // isInput reports whether an entry is a regular file or a link. A broken link fails as an input, and
 // so does one to a folder, whose files would otherwise be missed.
-func (s *mapSource) isInput(path string, entry fs.DirEntry) bool {
+func (s *source) isInput(path string, entry fs.DirEntry) bool {
 	if entry.Type()&fs.ModeSymlink == 0 {
 		return entry.Type().IsRegular()
 	}
 	info, err := os.Stat(path)
 	if err == nil && info.IsDir() {
-		return !sameFile(path, s.outDir) && !slices.ContainsFunc(s.paths, func(named string) bool { return sameFile(path, named) })
+		return !sameFile(path, s.OutDir) && !slices.ContainsFunc(s.paths, func(named string) bool { return sameFile(path, named) })
 	}
 	return err != nil || info.Mode().IsRegular()
 }
 
 // typeOf returns the media type of a file or an object, which is that of `covey invoke --file`.
-func (s *mapSource) typeOf(name string) string {
-	if s.contentType == "" && !strings.HasSuffix(name, ".json") {
+func (s *source) typeOf(name string) string {
+	if s.ContentType == "" && !strings.HasSuffix(name, ".json") {
 		return "application/octet-stream"
 	}
-	return s.contentType
+	return s.ContentType
 }
 
 // loadFile reads a small file. Of a large one it keeps only the digest.
-func (s *mapSource) loadFile(in *client.MapInput) error {
+func (s *source) loadFile(in *client.MapInput) error {
 	path := in.Name
 	file, err := os.Open(path)
 	if err != nil {
@@ -344,18 +340,18 @@ func (s *mapSource) loadFile(in *client.MapInput) error {
 		return errors.New("it is a link to a folder; to follow it, name it as a PATH too")
 	}
 	if s.maxPayload > 0 && info.Size() > s.maxPayload {
-		return fmt.Errorf("it is larger than the %s that this function takes; any size needs the runtime exec, python, nodejs or go, no schema, and no limit on the app's payloads", size(s.maxPayload))
+		return fmt.Errorf("it is larger than the %s that this function takes; any size needs the runtime exec, python, nodejs or go, no schema, and no limit on the app's payloads", setting.Rounded(s.maxPayload))
 	}
-	if info.Mode().IsRegular() && info.Size() > wire.MaxSubmittedBody && s.batch == 0 {
+	if info.Mode().IsRegular() && info.Size() > wire.MaxSubmittedBody && s.Batch == 0 {
 		hash := sha256.New()
 		in.Size, err = io.Copy(hash, file)
 		hash.Sum(in.SHA256[:0])
 		in.Open = func() (io.ReadCloser, error) { return os.Open(path) }
 		return err
 	}
-	if in.Body, err = io.ReadAll(io.LimitReader(file, maxMapLine+1)); len(in.Body) > maxMapLine {
+	if in.Body, err = io.ReadAll(io.LimitReader(file, maxLine+1)); len(in.Body) > maxLine {
 		in.Body = nil
-		return fmt.Errorf("it is larger than %s, which is the limit for a pipe and with --batch", size(maxMapLine))
+		return fmt.Errorf("it is larger than %s, which is the limit for a pipe and with --batch", setting.Rounded(maxLine))
 	}
 	return err
 }

@@ -1,4 +1,4 @@
-package cli
+package maprun
 
 import (
 	"bufio"
@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/internal/filetree"
+	"github.com/covey-dev/covey/node/client/wire"
 )
 
 const (
@@ -32,8 +33,8 @@ const (
 
 var errJournalLocked = errors.New("the journal is in use")
 
-// mapOrigin says what has made the results in a journal.
-type mapOrigin struct {
+// origin says what has made the results in a journal.
+type origin struct {
 	Run       string    `json:"run"`
 	Function  string    `json:"function"`
 	Qualifier string    `json:"qualifier,omitempty"`
@@ -43,26 +44,39 @@ type mapOrigin struct {
 	Inputs string `json:"inputs"`
 }
 
-// mapRecord is the outcome of an input, or else a new origin for the following ones.
-type mapRecord struct {
-	Origin *mapOrigin `json:"origin,omitempty"`
+// Outcome describes an input's call.
+type Outcome struct {
+	Error     string        `json:"error,omitempty"`
+	ErrorType string        `json:"error_type,omitempty"`
+	ID        string        `json:"id,omitempty"`
+	Version   uint64        `json:"version"`
+	Node      string        `json:"node,omitempty"`
+	Attempts  uint32        `json:"attempts,omitempty"`
+	Took      wire.Duration `json:"took_ms,omitempty"`
+	// ContentType is that of the response, unless the input was part of a batch.
+	ContentType string `json:"content_type,omitempty"`
+}
+
+// record is the outcome of an input, or else a new origin for the following ones.
+type record struct {
+	Origin *origin `json:"origin,omitempty"`
 	// Key identifies the input; see recordKey.
 	Key []byte `json:"key,omitempty"`
-	mapOutcome
+	Outcome
 	// Sum is the SHA-256 of the result, or its ETag in a bucket.
 	Sum string `json:"sum,omitempty"`
 	// Bytes is the size of the result that follows the record, if the run has no --out-dir.
 	Bytes int64 `json:"bytes,omitempty"`
 }
 
-// mapJournal is the file in which a run records the outcomes that it has saved, so that the cluster can
+// journal is the file in which a run records the outcomes that it has saved, so that the cluster can
 // forget them. It has a line of JSON with the origin, and then one for each record. A record counts only if
 // its result matches its sum, so a crash at any moment can only cause a repeated call.
 // It is safe for concurrent use once it has begun.
-type mapJournal struct {
+type journal struct {
 	file *os.File
 	// origin is nil if the journal has none.
-	origin *mapOrigin
+	origin *origin
 	// index has the records that the journal had when it was opened, by hash and then newest first.
 	index       []journalEntry
 	hasFailures bool
@@ -78,12 +92,12 @@ type journalEntry struct {
 }
 
 // openJournal creates or reads a journal, and locks it. It refuses a link, because begin would truncate its target.
-func openJournal(path string, mode os.FileMode) (*mapJournal, error) {
+func openJournal(path string, mode os.FileMode) (*journal, error) {
 	file, err := os.OpenFile(path, os.O_RDWR|os.O_APPEND|os.O_CREATE|syscall.O_NOFOLLOW, mode)
 	if err != nil {
 		return nil, err
 	}
-	j := &mapJournal{file: file, out: bufio.NewWriterSize(file, maxRecord)}
+	j := &journal{file: file, out: bufio.NewWriterSize(file, maxRecord)}
 	// Any other error means that the file system has no locks.
 	if err := syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
 		j.close()
@@ -97,21 +111,21 @@ func openJournal(path string, mode os.FileMode) (*mapJournal, error) {
 }
 
 // read indexes the records up to the first damaged one.
-func (j *mapJournal) read() error {
+func (j *journal) read() error {
 	in := bufio.NewReaderSize(j.file, maxRecord)
 	for {
 		line, err := in.ReadSlice('\n')
-		var record mapRecord
-		var into any = &record
+		var r record
+		var into any = &r
 		if j.size == 0 {
-			into = &record.Origin
+			into = &r.Origin
 		}
 		length := len(line)
-		if err == nil && (json.Unmarshal(line, into) != nil || record.Bytes < 0) {
+		if err == nil && (json.Unmarshal(line, into) != nil || r.Bytes < 0) {
 			break
 		}
 		if err == nil {
-			_, err = in.Discard(int(record.Bytes))
+			_, err = in.Discard(int(r.Bytes))
 		}
 		if errors.Is(err, io.EOF) || errors.Is(err, bufio.ErrBufferFull) {
 			break
@@ -119,12 +133,12 @@ func (j *mapJournal) read() error {
 		if err != nil {
 			return err
 		}
-		j.origin = cmp.Or(record.Origin, j.origin)
-		if record.Key != nil {
-			j.index = append(j.index, journalEntry{shortHash(record.Key), j.size})
-			j.hasFailures = j.hasFailures || record.Error != ""
+		j.origin = cmp.Or(r.Origin, j.origin)
+		if r.Key != nil {
+			j.index = append(j.index, journalEntry{shortHash(r.Key), j.size})
+			j.hasFailures = j.hasFailures || r.Error != ""
 		}
-		j.size += int64(length) + record.Bytes
+		j.size += int64(length) + r.Bytes
 	}
 	slices.SortFunc(j.index, func(a, b journalEntry) int {
 		return cmp.Or(cmp.Compare(a.hash, b.hash), cmp.Compare(b.offset, a.offset))
@@ -133,7 +147,7 @@ func (j *mapJournal) read() error {
 }
 
 // forget makes the journal count as empty.
-func (j *mapJournal) forget() {
+func (j *journal) forget() {
 	j.origin = nil
 	j.index = nil
 	j.hasFailures = false
@@ -141,16 +155,16 @@ func (j *mapJournal) forget() {
 }
 
 // begin removes what a crash has left, and records the origin of the coming results.
-func (j *mapJournal) begin(origin mapOrigin) error {
+func (j *journal) begin(from origin) error {
 	if err := errors.Join(j.file.Truncate(j.size), filetree.Remove(j.partialDir())); err != nil {
 		return err
 	}
 	if err := os.Mkdir(j.partialDir(), 0o777); err != nil {
 		return err
 	}
-	var first any = origin
+	var first any = from
 	if j.size > 0 {
-		first = mapRecord{Origin: &origin}
+		first = record{Origin: &from}
 	}
 	if err := j.append(first, nil); err != nil {
 		return err
@@ -158,10 +172,10 @@ func (j *mapJournal) begin(origin mapOrigin) error {
 	return j.out.Flush()
 }
 
-func (j *mapJournal) partialDir() string { return j.file.Name() + partialSuffix }
+func (j *journal) partialDir() string { return j.file.Name() + partialSuffix }
 
 // find returns the newest record of an input with the result that follows it, or nil.
-func (j *mapJournal) find(key []byte) (*mapRecord, *io.SectionReader) {
+func (j *journal) find(key []byte) (*record, *io.SectionReader) {
 	at, found := slices.BinarySearchFunc(j.index, shortHash(key), func(e journalEntry, hash uint64) int { return cmp.Compare(e.hash, hash) })
 	if !found {
 		return nil, nil
@@ -169,15 +183,15 @@ func (j *mapJournal) find(key []byte) (*mapRecord, *io.SectionReader) {
 	offset := j.index[at].offset
 	const usualLength = 512
 	line, err := bufio.NewReaderSize(io.NewSectionReader(j.file, offset, maxRecord), usualLength).ReadBytes('\n')
-	record := new(mapRecord)
-	if err != nil || json.Unmarshal(line, record) != nil || !bytes.Equal(record.Key, key) {
+	r := new(record)
+	if err != nil || json.Unmarshal(line, r) != nil || !bytes.Equal(r.Key, key) {
 		return nil, nil
 	}
-	return record, io.NewSectionReader(j.file, offset+int64(len(line)), record.Bytes)
+	return r, io.NewSectionReader(j.file, offset+int64(len(line)), r.Bytes)
 }
 
 // append adds a record, and its result unless that is nil.
-func (j *mapJournal) append(record any, result io.Reader) error {
+func (j *journal) append(record any, result io.Reader) error {
 	line, err := json.Marshal(record)
 	if err != nil {
 		return err
@@ -194,13 +208,13 @@ func (j *mapJournal) append(record any, result io.Reader) error {
 	return err
 }
 
-func (j *mapJournal) length() int64 {
+func (j *journal) length() int64 {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.size
 }
 
-func (j *mapJournal) sync() error {
+func (j *journal) sync() error {
 	j.mu.Lock()
 	err := j.out.Flush()
 	j.mu.Unlock()
@@ -211,7 +225,7 @@ func (j *mapJournal) sync() error {
 }
 
 // close ignores errors, because a lost record only repeats a call.
-func (j *mapJournal) close() {
+func (j *journal) close() {
 	if j.size > 0 {
 		_ = j.out.Flush()
 		_ = os.Remove(j.partialDir())
@@ -232,12 +246,8 @@ func shortHash(data []byte) uint64 {
 	return binary.BigEndian.Uint64(sum[:])
 }
 
-// openCachedJournal opens the journal with that identity in the user's cache, and removes old ones.
-func (s *session) openCachedJournal(identity ...string) (*mapJournal, error) {
-	dir, _ := s.env.LookupEnv("XDG_CACHE_HOME")
-	if home, _ := s.env.LookupEnv("HOME"); dir == "" && home != "" {
-		dir = filepath.Join(home, ".cache")
-	}
+// openCachedJournal opens the journal with that identity in the user's cache, which is dir, and removes old ones.
+func openCachedJournal(dir string, identity ...string) (*journal, error) {
 	if dir == "" {
 		return nil, errors.New("neither HOME nor XDG_CACHE_HOME is set")
 	}

@@ -1,15 +1,16 @@
-package cli
+package maprun
 
 import (
 	"errors"
 	"os"
+	"strings"
 	"testing"
 
 	"github.com/covey-dev/covey/node/client"
 )
 
 // checkRefused checks that an input fails, and that its failure does not remove the file that its name leads to.
-func checkRefused(t *testing.T, folder *mapFolder, name string) {
+func checkRefused(t *testing.T, folder *outFolder, name string) {
 	t.Helper()
 	if err := os.WriteFile(folder.locate(name), nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -29,7 +30,7 @@ func checkRefused(t *testing.T, folder *mapFolder, name string) {
 
 func TestResultsDoNotFollowALinkOutOfTheFolder(t *testing.T) {
 	t.Parallel()
-	folder := &mapFolder{dir: t.TempDir()}
+	folder := &outFolder{dir: t.TempDir()}
 	if err := errors.Join(os.Symlink(t.TempDir(), folder.locate("link")), os.Mkdir(folder.locate("link/deep"), 0o700)); err != nil {
 		t.Fatal(err)
 	}
@@ -39,7 +40,7 @@ func TestResultsDoNotFollowALinkOutOfTheFolder(t *testing.T) {
 
 func TestKeysThatDifferInCaseOrNormalizationDoNotShareAFile(t *testing.T) {
 	t.Parallel()
-	folder := &mapFolder{dir: t.TempDir()}
+	folder := &outFolder{dir: t.TempDir()}
 	// The journal's second name imitates a file system that ignores case.
 	if err := errors.Join(os.WriteFile(folder.locate(journalFile), nil, 0o600), os.WriteFile(folder.locate(".COVEY-MAP"), nil, 0o600)); err != nil {
 		t.Fatal(err)
@@ -73,5 +74,35 @@ func TestNoSpellingOfAResultReachesGitOrTheJournal(t *testing.T) {
 		if isResultName(name) {
 			t.Errorf("%+q may name a result", name)
 		}
+	}
+}
+
+func TestKeyThatIsNoFileBelowTheFolderFailsAlone(t *testing.T) {
+	t.Parallel()
+	for _, key := range []string{"", ".", "../a", "/a", "a//b", "a/", journalFile, ".COVEY-MAP", "a/.Git/config", "a\x00", "a/" + strings.Repeat("b", 256)} {
+		var in client.MapInput
+		new(outFolder).prepare(key, &in)
+		if in.Err == nil {
+			t.Errorf("%q may name a result", key)
+		}
+	}
+}
+
+func TestKeyThatAnotherResultBlocksFailsAlone(t *testing.T) {
+	t.Parallel()
+	folder := &outFolder{dir: t.TempDir()}
+	if err := errors.Join(os.WriteFile(folder.locate("file"), nil, 0o600), os.Mkdir(folder.locate("folder"), 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	var failed []string
+	for key := range strings.FieldsSeq("a a.txt a/b a/c/d ab/c file/a folder folder/a") {
+		var in client.MapInput
+		folder.prepare(key, &in)
+		if in.Err != nil {
+			failed = append(failed, key)
+		}
+	}
+	if got, want := strings.Join(failed, " "), "a/b a/c/d file/a folder"; got != want {
+		t.Errorf("%q have failed, want %q", got, want)
 	}
 }

@@ -1,4 +1,4 @@
-package cli
+package maprun
 
 import (
 	"context"
@@ -19,6 +19,7 @@ import (
 	"golang.org/x/text/unicode/norm"
 
 	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/project"
 )
 
 const (
@@ -29,8 +30,8 @@ const (
 	maxFileName = 255
 )
 
-// mapFolder is an --out-dir on this computer. It holds its own journal.
-type mapFolder struct {
+// outFolder is an --out-dir on this computer. It holds its own journal.
+type outFolder struct {
 	dir string
 	// stems has the name that prepare has last accepted, and the earlier ones that it begins with.
 	// Keys come in order, so no other can be the folder of a later one.
@@ -44,21 +45,21 @@ type mapFolder struct {
 	folds []func(string) string
 }
 
-var _ mapDestination = (*mapFolder)(nil)
+var _ destination = (*outFolder)(nil)
 
 // open creates the folder and its journal, unless it has files of another program.
-func (f *mapFolder) open() (_ *mapJournal, hasResults bool, _ error) {
+func (f *outFolder) open() (_ *journal, hasResults bool, _ error) {
 	if err := os.MkdirAll(f.dir, 0o777); err != nil {
-		return nil, false, usagef("--out-dir: %w", err)
+		return nil, false, project.Inputf("--out-dir: %w", err)
 	}
 	entries, err := os.ReadDir(f.dir)
 	if err != nil {
-		return nil, false, usagef("--out-dir: %w", err)
+		return nil, false, project.Inputf("--out-dir: %w", err)
 	}
 	hasResults = slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return !strings.HasPrefix(e.Name(), journalFile) })
 	path := filepath.Join(f.dir, journalFile)
 	if _, err := os.Stat(path); err != nil && hasResults {
-		return nil, false, usagef("%s has files that covey map did not write; choose another --out-dir", f.dir)
+		return nil, false, project.Inputf("%s has files that covey map did not write; choose another --out-dir", f.dir)
 	}
 	journal, err := openJournal(path, 0o666)
 	if _, err := os.Lstat(f.locate(strings.ToUpper(journalFile))); err == nil {
@@ -70,7 +71,7 @@ func (f *mapFolder) open() (_ *mapJournal, hasResults bool, _ error) {
 	return journal, hasResults, err
 }
 
-func (f *mapFolder) locate(name string) string { return filepath.Join(f.dir, name) }
+func (f *outFolder) locate(name string) string { return filepath.Join(f.dir, name) }
 
 // isResultName reports whether a name, which may be an object's key, is that of one file below the folder.
 func isResultName(name string) bool {
@@ -92,7 +93,7 @@ func visible(name string) string {
 	}, name)
 }
 
-func (f *mapFolder) prepare(name string, in *client.MapInput) {
+func (f *outFolder) prepare(name string, in *client.MapInput) {
 	if in.Err != nil {
 		return
 	}
@@ -106,7 +107,7 @@ func (f *mapFolder) prepare(name string, in *client.MapInput) {
 
 // claim reports whether a result may replace or remove the file of its name. That file must not lie behind a
 // symbolic link, nor belong to a name that the file system takes for the same, and that has claimed it first.
-func (f *mapFolder) claim(name string) bool {
+func (f *outFolder) claim(name string) bool {
 	if !isResultName(name) {
 		return false
 	}
@@ -132,7 +133,7 @@ func (f *mapFolder) claim(name string) bool {
 }
 
 // claimSpellingLocked reports whether owner is the first to use a path that the file system takes for the given one.
-func (f *mapFolder) claimSpellingLocked(path, owner string) bool {
+func (f *outFolder) claimSpellingLocked(path, owner string) bool {
 	for _, fold := range f.folds {
 		path = fold(path)
 	}
@@ -144,7 +145,7 @@ func (f *mapFolder) claimSpellingLocked(path, owner string) bool {
 }
 
 // canCreate reports whether the file system takes a name, and no other result is in its way. A bucket can have both a and a/b.
-func (f *mapFolder) canCreate(name string) bool {
+func (f *outFolder) canCreate(name string) bool {
 	if slices.ContainsFunc(f.stems, func(stem string) bool { return strings.HasPrefix(name, stem+"/") }) {
 		return false
 	}
@@ -155,7 +156,7 @@ func (f *mapFolder) canCreate(name string) bool {
 	return !info.IsDir()
 }
 
-func (f *mapFolder) holds(name, sum string) bool {
+func (f *outFolder) holds(name, sum string) bool {
 	file, err := os.Open(f.locate(name))
 	if err != nil {
 		return false
@@ -165,7 +166,7 @@ func (f *mapFolder) holds(name, sum string) bool {
 }
 
 // save gives the file its name only when it is complete.
-func (f *mapFolder) save(name string, r client.MapResult) (string, error) {
+func (f *outFolder) save(name string, r client.MapResult) (string, error) {
 	path := f.locate(name)
 	if err := os.MkdirAll(filepath.Dir(path), 0o777); err != nil {
 		return "", err
@@ -185,7 +186,7 @@ func (f *mapFolder) save(name string, r client.MapResult) (string, error) {
 	return fmt.Sprintf("%x", r.SHA256), nil
 }
 
-func (f *mapFolder) remove(_ context.Context, name string) error {
+func (f *outFolder) remove(_ context.Context, name string) error {
 	if info, err := os.Lstat(f.locate(name)); err == nil && !info.IsDir() && f.claim(name) {
 		return os.Remove(f.locate(name))
 	}
@@ -193,7 +194,7 @@ func (f *mapFolder) remove(_ context.Context, name string) error {
 }
 
 // each skips hidden files.
-func (f *mapFolder) each(_ context.Context, visit func(name string)) error {
+func (f *outFolder) each(_ context.Context, visit func(name string)) error {
 	return fs.WalkDir(os.DirFS(f.dir), ".", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil || name == "." {
 			return err
@@ -209,7 +210,7 @@ func (f *mapFolder) each(_ context.Context, visit func(name string)) error {
 	})
 }
 
-func (f *mapFolder) sync() error {
+func (f *outFolder) sync() error {
 	f.mu.Lock()
 	files := f.unsynced
 	f.unsynced = nil
