@@ -1,3 +1,4 @@
+# Generated from openapi.in.yaml and the routes by make generate. DO NOT EDIT.
 openapi: 3.1.0
 info:
   description: Any node serves any request. Errors are problem+json (RFC 9457) with a stable `code`, the request ID and `resend`, which says whether the call did not start (`safe`), may have run (`if_idempotent`), or would fail the same way again (`no`). Platform errors carry the header `X-Covey-Error`, and function errors carry `X-Covey-Function-Error`. Paths with empty or dot segments are rejected. A token that arrives in plain HTTP from another machine is refused with 403 and the code `tls_required`. Operations with `x-experimental` may change in any release. Management operations refuse unknown fields and query parameters. See docs/reference/compatibility.md, also for the header `X-Covey-Fields`.
@@ -7575,4 +7576,3 @@ components:
       description: A token with a scope (read, invoke, deploy, admin), optionally restricted to one app.
       scheme: bearer
       type: http
-# Generated from openapi.in.yaml and the routes by make generate. DO NOT EDIT.

@@ -81,7 +81,7 @@ func encode(doc document) ([]byte, error) {
 	encoder := yaml.NewEncoder(&text)
 	encoder.SetIndent(2)
 	err := encoder.Encode(&tree)
-	return append(text.Bytes(), "# Generated from openapi.in.yaml and the routes by make generate. DO NOT EDIT.\n"...), err
+	return append([]byte("# Generated from openapi.in.yaml and the routes by make generate. DO NOT EDIT.\n"), text.Bytes()...), err
 }
 
 // compact puts short collections on one line, and returns the approximate length of n.
