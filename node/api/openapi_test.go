@@ -140,7 +140,7 @@ func TestSpecIsServed(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
 	w := do(newServer(t, n), "GET", "/v1/openapi.yaml", n.reader, "")
-	if w.Code != http.StatusOK || !strings.HasPrefix(w.Body.String(), "openapi: 3.1") {
+	if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), "\nopenapi: 3.1") {
 		t.Error(fmt.Sprint(w.Code, w.Body.String()[:20]))
 	}
 }
