@@ -45,6 +45,7 @@ func (p *instantInstance) Ping(context.Context) error     { return nil }
 func (p *instantInstance) Done() <-chan struct{}          { return p.gone }
 func (p *instantInstance) Close() error                   { return nil }
 func (p *instantInstance) Pid() int                       { return 1 }
+func (p *instantInstance) Kills() int                     { return 0 }
 func (p *instantInstance) State() sandbox.State           { return sandbox.State{} }
 func (p *instantInstance) Kill()                          { p.once.Do(func() { close(p.gone) }) }
 func (p *instantInstance) Memory() (int64, error)         { return 0, nil }

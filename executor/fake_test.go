@@ -70,6 +70,7 @@ type fakeInstance struct {
 	most    int           // guarded by mu
 	calls   int           // guarded by mu
 	killed  bool
+	kills   int
 
 	changed   time.Time // guarded by mu; cpu is complete up to then
 	loop      bool      // guarded by mu; it computes on one thread
@@ -248,6 +249,12 @@ func (p fakeProcess) State() sandbox.State {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.state
+}
+
+func (p fakeProcess) Kills() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.kills
 }
 
 func (p fakeProcess) Memory() (int64, error) {

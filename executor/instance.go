@@ -44,6 +44,7 @@ type process interface {
 	Pid() int
 	Done() <-chan struct{}
 	State() sandbox.State
+	Kills() int
 	Memory() (int64, error)
 	Usage() sandbox.Usage
 	Waited() (total, longest time.Duration)
@@ -140,8 +141,9 @@ type instance struct {
 	modelHost atomic.Pointer[string] // see noteLookup
 	probing   atomic.Bool            // see replaceIfHung
 	cpu       cpuUse                 // guarded by pool.mu
-	peak      atomic.Int64           // highest memory reading
-	metered   time.Duration          // CPU time passed to Config.MeterCPU; only the supervisor uses it
+	kills     killCount
+	peak      atomic.Int64  // highest memory reading
+	metered   time.Duration // CPU time passed to Config.MeterCPU; only the supervisor uses it
 
 	// Guarded by p.mu.
 	scale.Instance
@@ -317,6 +319,7 @@ func (in *instance) finish(how when, why string) {
 	in.exit.Pressure = in.exit.Pressure || why == reasonPressure
 	in.exit.OOM = in.exit.OOM || in.exit.Pressure
 	in.observePeak(in.exit.Peak)
+	countKills(in)
 	in.meterCPU(in.exit.CPUTime)
 }
 

@@ -83,6 +83,7 @@ func (in *instance) sample(s *sampler) time.Duration {
 	}
 	usage := in.process.Usage()
 	in.observePeak(usage.Peak)
+	countKills(in)
 	cpu := usage.CPU - s.previous.CPU
 	grown := usage.Peak > s.previous.Peak+s.previous.Peak/8
 	idle := !busy && finished == s.finished && cpu < elapsed/100

@@ -17,8 +17,8 @@ type metrics struct {
 	registerer prometheus.Registerer
 	e          *Executor
 
-	calls, refused, cold, starts, exits, evictions, scaleOuts *prometheus.CounterVec
-	duration, startSeconds, startSteps                        *prometheus.HistogramVec
+	calls, refused, cold, starts, exits, evictions, scaleOuts, kills *prometheus.CounterVec
+	duration, startSeconds, startSteps                               *prometheus.HistogramVec
 
 	depth, limit, inFlight, instances, used, expected, kept, budget, logLines *prometheus.Desc
 	share, entered, waiting                                                   *prometheus.Desc
@@ -30,7 +30,7 @@ type metrics struct {
 type poolMetrics struct {
 	drops, crashLoop, gone, noMemory, startFailed prometheus.Counter // refused calls by reason
 	ok, failed, timedOut, lost, cancelled         prometheus.Counter // calls by outcome
-	cold                                          prometheus.Counter
+	cold, kills                                   prometheus.Counter
 	starts, exits, evictions, scaleOuts           *prometheus.CounterVec
 	duration, startSeconds                        prometheus.Observer
 }
@@ -62,6 +62,7 @@ func newMetrics(registerer prometheus.Registerer, e *Executor) (*metrics, error)
 		exits:      counter("exits_total", "Instances that exited after becoming ready, by reason.", "reason"),
 		evictions:  counter("evictions_total", "Healthy instances evicted by the node, by reason.", "reason"),
 		scaleOuts:  counter("scale_outs_total", "Instances that the scaling policy added, by reason.", "reason"),
+		kills:      counter("oom_kills_total", "Processes of instances that the kernel has killed for lack of memory."),
 		duration: histogram("call_duration_seconds", "Time that calls spend running in an instance.",
 			prometheus.ExponentialBuckets(50e-6, 2.5, 16)),
 		startSeconds: histogram("start_duration_seconds", "Time from launching an instance until it is ready.",
@@ -99,7 +100,7 @@ func (m *metrics) unregister() { m.registerer.Unregister(m) }
 
 // vectors returns the counters and histograms.
 func (m *metrics) vectors() []prometheus.Collector {
-	return []prometheus.Collector{m.calls, m.refused, m.cold, m.starts, m.exits, m.evictions, m.scaleOuts, m.duration, m.startSeconds, m.startSteps}
+	return []prometheus.Collector{m.calls, m.refused, m.cold, m.starts, m.exits, m.evictions, m.scaleOuts, m.kills, m.duration, m.startSeconds, m.startSteps}
 }
 
 // pool looks up the metrics of a version's function.
@@ -109,6 +110,7 @@ func (m *metrics) pool(key Key) *poolMetrics {
 		return v.MustCurryWith(prometheus.Labels{"function": fn})
 	}
 	return &poolMetrics{
+		kills:        m.kills.WithLabelValues(fn),
 		drops:        m.refused.WithLabelValues(fn, "queue_full"),
 		crashLoop:    m.refused.WithLabelValues(fn, "crash_loop"),
 		gone:         m.refused.WithLabelValues(fn, "caller_gone"),
@@ -143,7 +145,7 @@ func (m *metrics) forget(key Key) {
 	labels := prometheus.Labels{"function": key.App + "/" + key.Function}
 	for _, v := range []interface {
 		DeletePartialMatch(prometheus.Labels) int
-	}{m.calls, m.refused, m.cold, m.starts, m.exits, m.evictions, m.scaleOuts, m.duration, m.startSeconds, m.startSteps} {
+	}{m.calls, m.refused, m.cold, m.starts, m.exits, m.evictions, m.scaleOuts, m.kills, m.duration, m.startSeconds, m.startSteps} {
 		v.DeletePartialMatch(labels)
 	}
 }

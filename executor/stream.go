@@ -1,6 +1,7 @@
 package executor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -70,6 +71,9 @@ func (st *stream) finish(err error) {
 	s := st.s
 	took := time.Since(st.began)
 	_ = st.inner.Close() // Read already returned the error
+	if errors.Is(err, io.EOF) {
+		err = cmp.Or(s.lostProcess(), err)
+	}
 	switch {
 	case !errors.Is(err, io.EOF):
 		aborted := abortedStream{error: err, inner: st.inner}

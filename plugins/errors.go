@@ -109,6 +109,10 @@ func (e *WorkerExitError) Error() string {
 // its node ran short of memory.
 const TypeMemoryPressure = "Runtime.MemoryPressure"
 
+// TypeOutOfMemory is the Type of the FunctionError of a call that has returned a result, although
+// one of its processes was killed at the instance's memory limit.
+const TypeOutOfMemory = "Runtime.OutOfMemory"
+
 // TypeCrowded is the Type of the FunctionError of an event that timed out or ran out of memory because
 // its node ran too many at once.
 const TypeCrowded = "Runtime.Crowded"

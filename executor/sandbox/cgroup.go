@@ -3,6 +3,7 @@
 package sandbox
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -244,6 +245,30 @@ func (c *cgroup) oom() (killed, belowLimit bool) {
 	}
 	limit, _ := readInt(filepath.Join(c.dirs["memory"], "memory.limit_in_bytes"))
 	return true, c.peak() < limit-limit/64
+}
+
+// openKills opens the file with the counter of OOM kills.
+func (c *cgroup) openKills() (*os.File, error) {
+	path := filepath.Join(c.dirs[""], "memory.events")
+	if c.version == 1 {
+		path = filepath.Join(c.dirs["memory"], "memory.oom_control")
+	}
+	fd, err := unix.Open(path, unix.O_CLOEXEC, 0) // os.Open would add it to the runtime's poller
+	if err != nil {
+		return nil, err
+	}
+	return os.NewFile(uintptr(fd), path), nil
+}
+
+// readKills reads the counter in a file of openKills. Kernels before 4.13 have none.
+func readKills(f *os.File) (n int) {
+	var text [256]byte
+	size, _ := unix.Pread(int(f.Fd()), text[:], 0)
+	_, digits, _ := bytes.Cut(text[:max(size, 0)], []byte("oom_kill "))
+	for ; len(digits) > 0 && digits[0] != '\n'; digits = digits[1:] {
+		n = 10*n + int(digits[0]-'0')
+	}
+	return n
 }
 
 // thrashed returns how many bytes of its files the cgroup has read again after its own memory limit had evicted them.

@@ -45,6 +45,9 @@ type Process struct {
 	reaped bool // the pids may have been reused
 	report int  // the daemon's end of the socket to a parked shim, or -1
 
+	killsFile *os.File // see Kills; nil before its first call, and once the process is reaped
+	kills     int
+
 	tmpSize int64  // see Spec.TmpSize
 	layer   string // where it has an overlay whose changes are in memory, or ""
 
@@ -78,6 +81,23 @@ func (p *Process) State() State {
 		p.state.Thrashed = p.jail.cgroup.thrashed()
 	}
 	return p.state
+}
+
+// Kills returns how many of the instance's processes the kernel has killed for lack of memory. It takes one system call.
+// Without a cgroup it returns 0, because the whole instance is killed then.
+func (p *Process) Kills() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.reaped || p.jail.cgroup == nil {
+		return p.kills
+	}
+	if p.killsFile == nil {
+		p.killsFile, _ = p.jail.cgroup.openKills() // the next call tries again
+	}
+	if p.killsFile != nil {
+		p.kills = max(p.kills, readKills(p.killsFile))
+	}
+	return p.kills
 }
 
 // Kill kills the instance and waits until its processes, cgroup and private directory
@@ -135,6 +155,7 @@ func (p *Process) reap() {
 		final.OOM, final.Pressure = p.jail.cgroup.oom()
 		final.Thrashed = p.jail.cgroup.thrashed()
 	}
+	p.Kills() // the sweep may remove the cgroup
 	p.sweep()
 	var usage unix.Rusage
 	var status unix.WaitStatus
@@ -147,6 +168,10 @@ func (p *Process) reap() {
 		}
 	}
 	p.reaped = true
+	if p.killsFile != nil {
+		_ = p.killsFile.Close()
+		p.killsFile = nil
+	}
 	if p.exit >= 0 {
 		status = p.reportedStatus()
 	}

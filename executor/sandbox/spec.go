@@ -45,8 +45,8 @@ func InBase(path string) string {
 const DefaultNoFile = 1 << 16
 
 // DescriptorsPerInstance is how many of the daemon's descriptors an instance takes: its data plane,
-// two output pipes, a pidfd, the pipe for its exit status, and six for its network.
-const DescriptorsPerInstance = 11
+// two output pipes, a pidfd, the pipe for its exit status, its counter of kills, and six for its network.
+const DescriptorsPerInstance = 12
 
 // Usage is what an instance has used so far.
 type Usage struct {

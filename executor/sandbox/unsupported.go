@@ -71,6 +71,9 @@ func (*Process) State() State { return State{} }
 // Kill does nothing.
 func (*Process) Kill() {}
 
+// Kills returns 0.
+func (*Process) Kills() int { return 0 }
+
 // Memory returns ErrUnsupported.
 func (*Process) Memory() (int64, error) { return 0, ErrUnsupported }
 
