@@ -234,6 +234,12 @@ type Spec struct {
 	// Estimate is what the cluster remembers of the function. The version's own measurements override it.
 	Estimate capacity.Estimate
 
+	// MaxMemory, if not 0, makes Memory only the first estimate. On a node that overcommits, an instance may then use
+	// what the node can spare, up to that many bytes.
+	MaxMemory int64
+	// WatchedTimeout, if not 0, replaces Timeout for a call with plugins.Call.Watched.
+	WatchedTimeout time.Duration
+
 	// Capped limits concurrent calls, across all versions, to Config.Share.
 	Capped bool
 

@@ -56,7 +56,10 @@ func (e *Executor) noMemory(n int64) error {
 }
 
 // timeoutError returns the plugins.ErrTimeout of a call of spec's version.
-func timeoutError(spec *Spec) error {
+func timeoutError(spec *Spec, call *plugins.Call) error {
+	if timeout := spec.timeoutOf(call); timeout > spec.Timeout {
+		return fmt.Errorf("%w after %v; for longer calls, set job: true, or deploy with --set job=true", plugins.ErrTimeout, timeout)
+	}
 	return fmt.Errorf("%w after %v; deploy with a higher --timeout or make the function faster", plugins.ErrTimeout, spec.Timeout)
 }
 
@@ -70,12 +73,9 @@ type StartError struct {
 	Reason string
 	// Log is the tail of the instance's output.
 	Log string
-	// OutOfMemory means that the instance exceeded its own limit.
-	OutOfMemory bool
 	// Ports are those on which a web app listened, if its time ran out.
 	Ports []uint16
-	// Memory is the most that it had used, in bytes, if its time ran out. StillBusy means that it was working until then.
-	Memory    int64
+	// StillBusy means that it was working until its time ran out.
 	StillBusy bool
 	// Download is as in [Started].
 	Download string

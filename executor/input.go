@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"time"
 
 	"github.com/covey-dev/covey/internal/runtimeinfo"
@@ -79,7 +78,7 @@ func (s *slot) writeInput(ctx context.Context, req *plugins.Call) (path string, 
 	if !watching {
 		return "", ErrClosed
 	}
-	file, path, err := in.createInput()
+	file, path, err := in.createInput(frame.InputPath(req.Attributes.Get(frame.AttributeInputName)))
 	if err != nil {
 		return "", err
 	}
@@ -93,7 +92,7 @@ func (s *slot) removeInput() {
 	if s.inputFile == nil {
 		return
 	}
-	_ = os.Remove(s.inputFile.Name()) // it is gone if the instance is
+	s.in.removeInput(s.inputFile)
 	// A function that still has the file open would otherwise keep its space, which counts towards no limit.
 	if err := errors.Join(s.inputFile.Truncate(0), s.inputFile.Close()); err != nil {
 		s.in.p.e.log.Debug().Str("instance", s.in.id).Err(err).Msg("cannot empty payload file")

@@ -90,8 +90,10 @@ type launched struct {
 	// listeners is [sandbox.Process.Listeners], or nil.
 	listeners func() []netip.AddrPort
 	// createInput is [sandbox.Process.CreateInput], and takesInputFiles [plugins.Client.TakesInputFiles]. Both may be nil.
-	createInput     func() (*os.File, string, error)
+	createInput     func(name string) (*os.File, string, error)
 	takesInputFiles func() bool
+	// removeInput is [sandbox.Process.RemoveInput], and is set with createInput.
+	removeInput func(*os.File)
 	// close releases the remaining resources after the process has stopped, and
 	// waits for their output to be logged. It may be nil.
 	close func()
@@ -122,6 +124,7 @@ type instance struct {
 	id   string
 	p    *pool
 	spec *Spec
+	memoryLimits
 	startup
 	*launched // set by the supervisor once the process is running
 	log       *logs.Instance
@@ -142,6 +145,7 @@ type instance struct {
 	probing   atomic.Bool            // see replaceIfHung
 	cpu       cpuUse                 // guarded by pool.mu
 	kills     killCount
+	watched   atomic.Bool   // it has had a call with Spec.WatchedTimeout
 	peak      atomic.Int64  // highest memory reading
 	metered   time.Duration // CPU time passed to Config.MeterCPU; only the supervisor uses it
 
@@ -184,7 +188,7 @@ func (e *Exit) cause() string {
 	switch {
 	case e.Pressure:
 		return "instance was killed because its node ran short of memory, and it had outgrown what its version used before; " +
-			"the node now reserves its whole --memory, so retry the call"
+			"the node now reserves more for it, so retry the call"
 	case e.OOM:
 		return fmt.Sprintf("instance exceeded its memory limit of %v, which includes files in /tmp; raise --memory", setting.Bytes(e.Memory))
 	case e.Unmeasurable != nil:
@@ -275,7 +279,7 @@ func (p *pool) crashed(state sandbox.State) {
 	defer p.mu.Unlock()
 	p.failing.succeed()
 	if state.Pressure {
-		p.reserveFullLimitLocked(time.Now())
+		p.raiseEstimateLocked(time.Now())
 	}
 }
 
@@ -315,7 +319,7 @@ func (in *instance) finish(how when, why string) {
 	if in.close != nil {
 		in.close()
 	}
-	in.exit = &Exit{Instance: in.id, State: in.process.State(), Reason: why, Memory: in.spec.Memory}
+	in.exit = &Exit{Instance: in.id, State: in.process.State(), Reason: why, Memory: in.limit}
 	in.exit.Pressure = in.exit.Pressure || why == reasonPressure
 	in.exit.OOM = in.exit.OOM || in.exit.Pressure
 	in.observePeak(in.exit.Peak)

@@ -80,7 +80,7 @@ func (l *processLauncher) hold(ctx context.Context, spec *Spec) (release func(),
 func (s *Spec) function() runtimes.Function {
 	return runtimes.Function{
 		App: s.App, Runtime: s.Runtime, Digest: s.Digest, Handler: s.Handler, Image: s.Image, Parts: s.Parts,
-		Base: s.Base, SharedLayer: s.SharedLayer, Memory: s.Memory, Scratch: s.Scratch,
+		Base: s.Base, SharedLayer: s.SharedLayer, Scratch: s.Scratch,
 	}
 }
 
@@ -147,6 +147,7 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 		spawn:     sp.spawn,
 
 		createInput:     sp.process.CreateInput,
+		removeInput:     sp.process.RemoveInput,
 		takesInputFiles: client.TakesInputFiles,
 		close: func() {
 			in.attached.release()
@@ -219,7 +220,7 @@ func (l *processLauncher) execute(ctx context.Context, in *instance, mounts []sa
 		Files:    []*os.File{theirs},
 		Stdout:   stdout,
 		Stderr:   stderr,
-		Memory:   in.spec.Memory,
+		Memory:   in.limit,
 		Scratch:  in.spec.Scratch,
 		MinLevel: in.spec.MinLevel,
 		Network:  new(in.networkOwner()),
@@ -237,6 +238,8 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 		return nil, fmt.Errorf("%w: %v is required, this node has %v", sandbox.ErrLevel, spec.MinLevel, level)
 	}
 	f := spec.function()
+	f.Memory = in.limit
+	f.Heap = in.heap
 	f.Mounts = mounts
 	h, err := l.hosts.Take(ctx, f)
 	if err != nil {
@@ -261,20 +264,20 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 	}
 	setup := &plugins.Setup{
 		App: spec.App, Function: spec.Function, Version: spec.Version, Handler: spec.Handler, Code: h.Code, Cache: h.Cache,
-		Memory: uint64(spec.Memory), Timeout: spec.Timeout, Concurrency: uint32(cmp.Or(spec.Concurrency, state.SharedConcurrency)),
+		Memory: uint64(in.heap), Timeout: spec.Timeout, Concurrency: uint32(cmp.Or(spec.Concurrency, state.SharedConcurrency)),
 		Preload: spec.Preload,
 	}
 	env := functionEnvironment(in, h.Env, h.Image)
 	traits := spec.traits()
 	switch {
 	case !spec.Image && !traits.NativeCommand(): // the others pass flags themselves
-	case !l.sandbox.ShowsMemoryLimit():
-		env = withHeapFlags(env, stdio.HeapVariables(spec.Memory))
-	case spec.Memory <= smallestNodeHeap && traits.WebServer:
-		env = withHeapFlags(env, map[string]string{"NODE_OPTIONS": stdio.NodeHeapFlag(spec.Memory)})
+	case !l.sandbox.ShowsMemoryLimit(), in.heap < in.limit:
+		env = withHeapFlags(env, stdio.HeapVariables(in.heap))
+	case in.heap <= smallestNodeHeap && traits.WebServer:
+		env = withHeapFlags(env, map[string]string{"NODE_OPTIONS": stdio.NodeHeapFlag(in.heap)})
 	}
 	if traits.WebServer && !spec.Image {
-		env = withHeapFlags(env, youngGeneration(l.nodeVersion(spec), spec.Memory))
+		env = withHeapFlags(env, youngGeneration(l.nodeVersion(spec), in.heap))
 	}
 	for _, pair := range env {
 		name, value, _ := strings.Cut(pair, "=")
@@ -360,7 +363,7 @@ func functionEnvironment(in *instance, defaults map[string]string, img *image.Im
 		"COVEY_APP":                   spec.App,
 		"COVEY_FUNCTION":              spec.Function,
 		"COVEY_VERSION":               strconv.FormatUint(spec.Version, 10),
-		"COVEY_FUNCTION_MEMORY_BYTES": strconv.FormatInt(spec.Memory, 10),
+		"COVEY_FUNCTION_MEMORY_BYTES": strconv.FormatInt(in.limit, 10),
 	}
 	if spec.trial && spec.Preload { // the runtime then refuses what it otherwise warns of
 		ours["COVEY_START_CHECK"] = "1"
@@ -382,7 +385,7 @@ func functionEnvironment(in *instance, defaults map[string]string, img *image.Im
 	sizeThreadPools(spec, defaults, own)
 	if spec.traits().Code == runtimeinfo.Binary {
 		// Make the garbage collector work harder before the process is OOM-killed.
-		defaults["GOMEMLIMIT"] = strconv.FormatInt(spec.Memory/10*9, 10)
+		defaults["GOMEMLIMIT"] = strconv.FormatInt(in.limit/10*9, 10)
 	}
 	env := make([]string, 0, len(ours)+len(defaults)+len(own)+2)
 	for name, value := range ours {

@@ -6,7 +6,6 @@ import (
 
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/executor/scale"
-	"github.com/covey-dev/covey/internal/capacity"
 )
 
 const (
@@ -27,6 +26,7 @@ type memoryProfile struct {
 	peak         int64
 	observations int
 	since        time.Time // when an instance last had that peak
+	raised       time.Time // when a kill last raised it
 	// expected is the memory by which instances are admitted. It may be read without the lock.
 	expected atomic.Int64
 }
@@ -46,20 +46,21 @@ func (p *pool) recordLocked(peak int64, observations int, now time.Time) {
 	if !p.e.cfg.Overcommit {
 		m.observations = 0
 	}
-	m.expected.Store(capacity.ExpectedMemory(p.spec.Load().Memory, m.peak, m.observations))
+	m.expected.Store(p.e.estimate(p.spec.Load(), m.peak, m.observations))
 }
 
 // sampler is the supervisor's state between the measurements of an instance.
 type sampler struct {
-	interval time.Duration
-	at       time.Time
-	finished uint64    // calls
-	busyAt   time.Time // when it was first seen with a call
-	observed bool      // it has shown what a call needs
-	previous sandbox.Usage
-	waited   time.Duration // for a CPU, until the previous sample
-	weight   int           // the divisor of its CPU weight
-	told     int64         // the memory that the kernel was told to expect
+	interval  time.Duration
+	at        time.Time
+	finished  uint64    // calls
+	busyAt    time.Time // when it was first seen with a call
+	shareHeld time.Time // see checkShare
+	observed  bool      // it has shown what a call needs
+	previous  sandbox.Usage
+	waited    time.Duration // for a CPU, until the previous sample
+	weight    int           // the divisor of its CPU weight
+	told      int64         // the memory that the kernel was told to expect
 }
 
 // sample updates the instance's charge and CPU weight, and the version's cost. It returns the time until the next sample,
@@ -74,6 +75,9 @@ func (in *instance) sample(s *sampler) time.Duration {
 	p.mu.Unlock()
 	if busy && s.busyAt.IsZero() {
 		s.busyAt = s.at
+	}
+	if busy {
+		checkShare(in, &s.shareHeld, now)
 	}
 	elapsed := now.Sub(s.at)
 	unknown := busy && !s.observed
@@ -147,7 +151,7 @@ func (in *instance) meterCPU(total time.Duration) {
 }
 
 // fits tries to charge memory. If that fails, it brings the charges up to date and tries again. An
-// instance is charged its whole limit until a sample follows its first call, so an eviction could be needless.
+// instance is charged its Spec.Memory until a sample follows its first call, so an eviction could be needless.
 func (e *Executor) fits(charge func() bool) bool {
 	if charge() {
 		return true

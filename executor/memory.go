@@ -8,7 +8,6 @@ import (
 
 	"github.com/covey-dev/covey/executor/keepalive"
 	"github.com/covey-dev/covey/executor/scale"
-	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/fairshare"
 )
 
@@ -42,7 +41,8 @@ type memoryBudget struct {
 
 // reserve tries to charge n bytes for a new instance. If it fails, next reports whether the
 // version is first in line and so may evict instances.
-func (m *memoryBudget) reserve(spec *Spec, n int64, now time.Time) (taken, next bool) {
+func (m *memoryBudget) reserve(in *instance, n int64, now time.Time) (taken, next bool) {
+	spec := in.spec
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if now.Before(m.pressedUntil) || !m.shares.Before(spec.Key, float64(n), now) {
@@ -53,7 +53,7 @@ func (m *memoryBudget) reserve(spec *Spec, n int64, now time.Time) (taken, next 
 	if n > m.freeLocked() && !alone {
 		return false, true
 	}
-	m.takeLocked(spec, n, now)
+	m.takeLocked(in, n, now)
 	return true, true
 }
 
@@ -65,7 +65,8 @@ const minOverdraft = 256 << 20
 // overdraw charges n bytes beyond the budget for an app that has no instance, up to a
 // quarter of the budget for all apps together. Without it, one app's long calls or
 // provisioned instances could keep all others off the node.
-func (m *memoryBudget) overdraw(spec *Spec, n int64, now time.Time) bool {
+func (m *memoryBudget) overdraw(in *instance, n int64, now time.Time) bool {
+	spec := in.spec
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	keptOff := m.apps[spec.App] == 0 && len(m.apps) > 0
@@ -73,13 +74,14 @@ func (m *memoryBudget) overdraw(spec *Spec, n int64, now time.Time) bool {
 	if !keptOff || !fits {
 		return false
 	}
-	m.takeLocked(spec, n, now)
+	m.takeLocked(in, n, now)
 	return true
 }
 
-func (m *memoryBudget) takeLocked(spec *Spec, n int64, now time.Time) {
+func (m *memoryBudget) takeLocked(in *instance, n int64, now time.Time) {
+	spec := in.spec
 	m.used = m.used + n
-	m.limits = m.limits + spec.Memory
+	m.limits = m.limits + in.limit
 	m.instances = m.instances + 1
 	m.apps[spec.App]++
 	m.shares.Hold(spec.Key, float64(n), now)
@@ -116,7 +118,7 @@ func (m *memoryBudget) release(in *instance, n int64, now time.Time) {
 	defer m.mu.Unlock()
 	spec := in.spec
 	m.used = m.used - n
-	m.limits = m.limits - spec.Memory
+	m.limits = m.limits - in.limit
 	m.instances = m.instances - 1
 	delete(m.yielding, in)
 	m.apps[spec.App]--
@@ -228,7 +230,7 @@ func (e *Executor) reserve(in *instance, extra bool) error {
 		if short == nil {
 			e.fits(func() bool {
 				n = in.p.profile.expected.Load()
-				taken, next = e.memory.reserve(in.spec, n, time.Now())
+				taken, next = e.memory.reserve(in, n, time.Now())
 				return taken || !next // otherwise it would evict
 			})
 		}
@@ -247,7 +249,7 @@ func (e *Executor) reserve(in *instance, extra bool) error {
 		case short != nil:
 			return e.lacks(short)
 		case taken:
-		case in.prewarmed, !e.memory.overdraw(in.spec, n, time.Now()):
+		case in.prewarmed, !e.memory.overdraw(in, n, time.Now()):
 			return e.noMemory(n)
 		case e.cfg.Overcommit:
 			e.limitTotal()
@@ -296,7 +298,7 @@ func (in *instance) recharge(peak int64) bool {
 	want := p.profile.expected.Load()
 	// Provisioned instances of a version that has had no call would otherwise fill the node.
 	if in.Calls() == 0 && p.profile.observations == 0 && p.e.cfg.Overcommit {
-		want = capacity.ExpectedMemory(in.spec.Memory, peak, 1)
+		want = p.e.estimate(in.spec, peak, 1)
 	}
 	fits := in.chargeLocked(want)
 	p.mu.Unlock()

@@ -79,8 +79,8 @@ func (s *slot) explainKill(failure *plugins.FunctionError) {
 		}
 		return
 	}
-	failure.Message += fmt.Sprintf("; one of the instance's processes ran out of memory, at the limit of %v", setting.Bytes(in.spec.Memory))
-	if files < in.spec.Memory/10 {
+	failure.Message += fmt.Sprintf("; one of the instance's processes ran out of memory, at the limit of %v", setting.Bytes(in.limit))
+	if files < in.limit/10 {
 		failure.Message += "; raise --memory"
 		return
 	}

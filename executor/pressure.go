@@ -135,18 +135,25 @@ func (in *instance) killForPressure() bool {
 	if in.endingLocked() {
 		return false
 	}
-	p.reserveFullLimitLocked(time.Now())
+	p.raiseEstimateLocked(time.Now())
 	in.stopLocked(stop{when: killNow, reason: reasonPressure})
 	return true
 }
 
-// reserveFullLimitLocked admits the version's instances by their full limit, after one has outgrown its
-// estimate and was killed. The retries of its calls then cannot be killed in the same way.
-func (p *pool) reserveFullLimitLocked(now time.Time) {
-	p.recordLocked(p.spec.Load().Memory, 0, now)
+// raiseEstimateLocked admits the version's instances by their owner's limit, after one has outgrown its estimate and was
+// killed. The retries of its calls then cannot be killed in the same way. Without such a limit it doubles the estimate,
+// because one instance would otherwise take most of the node.
+func (p *pool) raiseEstimateLocked(now time.Time) {
+	spec := p.spec.Load()
+	limit := p.e.limitsOf(spec).limit
+	// Instances that are killed together count once.
+	if now.Sub(p.profile.raised) > pressureFor {
+		p.profile.raised = now
+		p.recordLocked(min(max(2*p.profile.peak, spec.Memory), limit), 0, now)
+	}
 	p.e.warnings.note("memory "+p.key.App+"/"+p.key.Function, errdefs.WithRemedy(
 		fmt.Errorf("the node ran short of memory and killed instances of %s/%s, which had outgrown their estimate", p.key.App, p.key.Function),
-		fmt.Sprintf("it now reserves %v for each; add nodes, or start this one with --no-overcommit", setting.Bytes(p.profile.peak))))
+		fmt.Sprintf("it now reserves %v for each; add nodes, or start this one with --no-overcommit", setting.Bytes(p.profile.expected.Load()>>20<<20))))
 }
 
 // warnings remembers the recent problems that an operator should know.

@@ -242,5 +242,5 @@ func (p *pool) dropStaleLocked() {
 
 // retireLocked stops an instance after its last call. A job gets its whole timeout.
 func (in *instance) retireLocked(reason string) {
-	in.stopLocked(stop{afterCalls, reason, max(maxDrain, in.spec.Timeout+in.spec.Extension)})
+	in.stopLocked(stop{afterCalls, reason, max(maxDrain, in.longestCall()-cancelGrace)})
 }

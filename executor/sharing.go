@@ -63,11 +63,11 @@ func (p *pool) concurrency() int {
 func (in *instance) completeLocked(now time.Time, seen *scale.Observation, memory int64) {
 	s := in.sharing
 	// WebSockets keep an instance from ever being idle, but their own memory must count before it runs out.
-	idle := in.Busy() == 0 || in.Busy() == in.LongLived() && memory < in.spec.Memory/2
+	idle := in.Busy() == 0 || in.Busy() == in.LongLived() && memory < in.heap/2
 	if idle || memory < s.idleMemory {
 		s.idleMemory = memory
 	}
-	seen.Memory = float64(memory-s.idleMemory) / float64(max(in.spec.Memory-s.idleMemory, 1))
+	seen.Memory = float64(memory-s.idleMemory) / float64(max(in.roomAbove(s.idleMemory), 1))
 	if !in.spec.traits().WebServer && !s.pong(now) {
 		seen.Read = 0
 		seen.Lag = now.Sub(s.pinged)

@@ -92,15 +92,16 @@ func (p *pool) superviseLocked(spec *Spec, s startup) *instance {
 	e := p.e
 	s.spawned = make(chan process, 1)
 	in := &instance{
-		id:       e.boot + "-" + strconv.FormatUint(e.serial.Add(1), 36),
-		p:        p,
-		spec:     spec,
-		startup:  s,
-		lastUsed: s.requestedAt,
-		clock:    e.memory.clock(),
-		dead:     make(chan struct{}),
-		hurry:    make(chan struct{}, 1),
-		woken:    make(chan struct{}, 1),
+		id:           e.boot + "-" + strconv.FormatUint(e.serial.Add(1), 36),
+		p:            p,
+		spec:         spec,
+		memoryLimits: e.limitsOf(spec),
+		startup:      s,
+		lastUsed:     s.requestedAt,
+		clock:        e.memory.clock(),
+		dead:         make(chan struct{}),
+		hurry:        make(chan struct{}, 1),
+		woken:        make(chan struct{}, 1),
 	}
 	if spec.SingleVersion {
 		in.handover = newHandover()
@@ -131,7 +132,7 @@ func (p *pool) markReady(in *instance) {
 	if n > 1 {
 		in.sharing = &sharing{idleMemory: in.process.RecentMemory(), ping: make(chan struct{}, 1)}
 	}
-	started := scale.Startup{Concurrency: min(n, cmp.Or(in.plane.MaxWorkers(), n)), Window: 1, Memory: in.spec.Memory - in.atReady.Peak}
+	started := scale.Startup{Concurrency: min(n, cmp.Or(in.plane.MaxWorkers(), n)), Window: 1, Memory: in.roomAbove(in.atReady.Peak)}
 	if in.spec.traits().Code == runtimeinfo.Binary { // Go runs its goroutines on one thread for each CPU
 		started.Threads = p.e.cfg.CPUs
 	}
@@ -290,11 +291,9 @@ func (in *instance) startFailed(err error) error {
 	// The reason comes from the function and is sent to other nodes, so it must be
 	// valid UTF-8.
 	cause := &StartError{Key: p.key, Reason: strings.ToValidUTF8(err.Error(), "\uFFFD"), Log: in.log.Tail(), Ports: in.ports, Err: err}
-	cause.Memory = in.atReady.Peak
 	cause.StillBusy = errors.Is(err, errStillBusy)
 	if _, died := errors.AsType[*plugins.ExitError](err); died && in.exit != nil {
 		cause.Reason = in.exit.Error()
-		cause.OutOfMemory = in.exit.OOM && !in.exit.Pressure
 		if !in.exit.OOM {
 			cause.Reason += " before it was ready"
 		}

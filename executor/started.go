@@ -23,9 +23,8 @@ var modelHost = regexp.MustCompile(`\b(huggingface\.co|hf\.co|openaipublic\.azur
 
 // Started is what the start of an instance has shown.
 type Started struct {
-	// Memory is the most that it has used, in bytes, and CPU the time that its start has computed.
-	Memory int64
-	CPU    time.Duration
+	// CPU is the time that its start has computed.
+	CPU time.Duration
 	// Download, if set, is evidence that it downloads a model, such as "it connects to huggingface.co".
 	Download string
 }
@@ -47,7 +46,7 @@ func (e *Executor) Started(key Key) (s Started) {
 	if fresh == nil {
 		return s
 	}
-	s = Started{Memory: fresh.peak.Load(), CPU: fresh.atReady.CPU, Download: fresh.lookedUp()}
+	s = Started{CPU: fresh.atReady.CPU, Download: fresh.lookedUp()}
 	if cached := cacheBytes(fresh.dir); s.Download == "" && cached >= modelBytes {
 		s.Download = "it writes " + setting.Rounded(cached) + " to $HOME/.cache"
 	}

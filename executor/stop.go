@@ -128,5 +128,9 @@ func (s *slot) expire() (killed bool) {
 
 // longestCall returns the stop.within that lets every call finish that has a timeout.
 func (in *instance) longestCall() time.Duration {
-	return in.spec.Timeout + in.spec.Extension + cancelGrace
+	timeout := in.spec.Timeout
+	if in.watched.Load() {
+		timeout = in.spec.WatchedTimeout
+	}
+	return timeout + in.spec.Extension + cancelGrace
 }

@@ -54,6 +54,8 @@ type Call struct {
 	// Backlog marks a nested call that an event has led to. It comes after clients' calls, and waits
 	// within its deadline instead of being refused.
 	Backlog bool
+	// Watched marks the call of a map, which gets more time unless the function's owner has set a timeout.
+	Watched bool
 	// Exclusive means that this node holds an exclusive lease on the event, which a job requires.
 	Exclusive bool
 	// Earlier is the number of attempts in previous deliveries. Attempt continues from it.

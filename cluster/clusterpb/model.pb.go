@@ -862,8 +862,12 @@ type VersionConfig struct {
 	// The function routes requests and checks their keys itself. These handlers need a key, and those need none.
 	KeyedHandlers   []string `protobuf:"bytes,523,rep,name=keyed_handlers,json=keyedHandlers,proto3" json:"keyed_handlers,omitempty"`
 	KeylessHandlers []string `protobuf:"bytes,524,rep,name=keyless_handlers,json=keylessHandlers,proto3" json:"keyless_handlers,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The owner has set no memory, so memory_bytes is only the first estimate, and an instance may use what its node can spare.
+	MemoryIsDefault bool `protobuf:"varint,525,opt,name=memory_is_default,json=memoryIsDefault,proto3" json:"memory_is_default,omitempty"`
+	// The owner has set no timeout, so a map's call may take longer than timeout_ms.
+	TimeoutIsDefault bool `protobuf:"varint,526,opt,name=timeout_is_default,json=timeoutIsDefault,proto3" json:"timeout_is_default,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *VersionConfig) Reset() {
@@ -1251,6 +1255,20 @@ func (x *VersionConfig) GetKeylessHandlers() []string {
 		return x.KeylessHandlers
 	}
 	return nil
+}
+
+func (x *VersionConfig) GetMemoryIsDefault() bool {
+	if x != nil {
+		return x.MemoryIsDefault
+	}
+	return false
+}
+
+func (x *VersionConfig) GetTimeoutIsDefault() bool {
+	if x != nil {
+		return x.TimeoutIsDefault
+	}
+	return false
 }
 
 // Permissions holds rules in the notation of internal/permission.
@@ -3409,7 +3427,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x04Blob\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12#\n" +
-	"\runpacked_size\x18\x03 \x01(\x04R\funpackedSize\"\x8f\x10\n" +
+	"\runpacked_size\x18\x03 \x01(\x04R\funpackedSize\"\xeb\x10\n" +
 	"\rVersionConfig\x12\x18\n" +
 	"\aruntime\x18\x01 \x01(\tR\aruntime\x12\x12\n" +
 	"\x04base\x18\x16 \x01(\tR\x04base\x12\x18\n" +
@@ -3471,7 +3489,9 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\fstate_bucket\x18\x89\x04 \x01(\tR\vstateBucket\x12\x13\n" +
 	"\x04data\x18\x8a\x04 \x03(\tR\x04data\x12&\n" +
 	"\x0ekeyed_handlers\x18\x8b\x04 \x03(\tR\rkeyedHandlers\x12*\n" +
-	"\x10keyless_handlers\x18\x8c\x04 \x03(\tR\x0fkeylessHandlers\x1a9\n" +
+	"\x10keyless_handlers\x18\x8c\x04 \x03(\tR\x0fkeylessHandlers\x12+\n" +
+	"\x11memory_is_default\x18\x8d\x04 \x01(\bR\x0fmemoryIsDefault\x12-\n" +
+	"\x12timeout_is_default\x18\x8e\x04 \x01(\bR\x10timeoutIsDefault\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +

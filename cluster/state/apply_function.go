@@ -128,7 +128,7 @@ func (tx txn) checkDeploy(op *clusterpb.Deploy, cfg *clusterpb.VersionConfig, f 
 		return refuse(limit, "the cluster has reached its limit of %d functions", tx.bounds.GetFunctions())
 	case fresh && tx.App(f.App) == nil && tx.apps.Len() >= int(tx.bounds.GetApps()):
 		return tx.tooManyApps()
-	case limits.GetMemoryBytes() > 0 && cfg.GetMemoryBytes() > limits.GetMemoryBytes():
+	case !cfg.GetMemoryIsDefault() && limits.GetMemoryBytes() > 0 && cfg.GetMemoryBytes() > limits.GetMemoryBytes():
 		return refuse(limit, "--memory is %g MiB and app %s allows %g MiB; raise it with `covey app limits %[2]s --max-memory SIZE`",
 			float64(cfg.GetMemoryBytes())/(1<<20), f.App, float64(limits.GetMemoryBytes())/(1<<20))
 	case limits.GetStorageBytes() > 0 && cfg.GetScratchBytes() > limits.GetStorageBytes():

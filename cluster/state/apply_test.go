@@ -242,6 +242,7 @@ func TestLimitsOfAnApp(t *testing.T) {
 	l.ok(deploy("a"))
 	l.no(deploy("a", func(c *clusterpb.VersionConfig) { c.MemoryBytes++ }), codeLimit, "--max-memory")
 	l.no(deploy("a", func(c *clusterpb.VersionConfig) { c.TimeoutMs++ }), codeLimit, "--max-timeout")
+	l.ok(deploy("a", func(c *clusterpb.VersionConfig) { c.MemoryBytes, c.MemoryIsDefault = PreloadMemory, true })) // its nodes cap it
 	if app := l.view().App("shop"); app.Functions != 1 || app.Limits.GetFunctions() != 1 {
 		t.Fatalf("app is %+v", app)
 	}

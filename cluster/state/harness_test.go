@@ -103,7 +103,7 @@ func deploy(name string, change ...func(*clusterpb.VersionConfig)) *clusterpb.Co
 
 func config(change ...func(*clusterpb.VersionConfig)) *clusterpb.VersionConfig {
 	c := WithDefaults(&clusterpb.VersionConfig{
-		Concurrency: 1, MaxQueued: new(uint32(128)), IdleTtlMs: 600_000,
+		MemoryBytes: DefaultMemory, TimeoutMs: 30_000, Concurrency: 1, MaxQueued: new(uint32(128)), IdleTtlMs: 600_000,
 		Runtime: "go", Artifacts: []*clusterpb.Artifact{{Os: "linux", Arch: "amd64", Digest: digest("code"), Size: 3}},
 	})
 	for _, f := range change {

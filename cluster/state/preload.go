@@ -27,7 +27,7 @@ func WithoutPreloadDefaults(cfg *clusterpb.VersionConfig) *clusterpb.VersionConf
 	if c.Concurrency == defaults.Concurrency {
 		c.Concurrency = 0
 	}
-	if c.MemoryBytes == defaults.MemoryBytes {
+	if c.MemoryIsDefault {
 		c.MemoryBytes = 0
 	}
 	return c

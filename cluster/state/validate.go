@@ -46,6 +46,9 @@ const (
 	DefaultQueue      = 10_000 // limits on time and bytes usually apply first
 )
 
+// DefaultMapTimeout replaces a shorter default for the call of a map. It is the longest that an owner may set without a job.
+const DefaultMapTimeout = 15 * time.Minute
+
 // DefaultStopTimeout is Docker's. It applies to versions that set none.
 const DefaultStopTimeout = 10 * time.Second
 
@@ -81,6 +84,8 @@ func WithDefaults(cfg *clusterpb.VersionConfig) *clusterpb.VersionConfig {
 	if c == nil {
 		c = new(clusterpb.VersionConfig)
 	}
+	c.MemoryIsDefault = c.MemoryIsDefault || c.MemoryBytes == 0
+	c.TimeoutIsDefault = c.TimeoutIsDefault || c.TimeoutMs == 0
 	if c.Preload {
 		c.MemoryBytes = orDefault(c.MemoryBytes, PreloadMemory)
 		c.Concurrency = orDefault(c.Concurrency, PreloadConcurrency)

@@ -21,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
 )
 
 // batch holds the leased tasks that this node processes together.
@@ -453,7 +454,10 @@ func (b *batch) invokeOnce(ctx context.Context, req *plugins.Call, avoid string,
 	}
 	o.response = &response{
 		version: resp.Version, status: int(resp.Status), contentType: resp.ContentType,
-		failure: resp.FunctionError, node: resp.Node, execution: resp.Execution != "",
+		failure: resp.FunctionError, node: resp.Node, execution: resp.Execution != "", name: resultName(resp),
+	}
+	if o.response.name != "" || resp.ContentType == frame.TypeFiles {
+		to = nil // the caller has authorized only one key, so it must store these names itself
 	}
 	err = b.readResponse(resp, o.response, o.kind == succeeded, to)
 	o.response.took = time.Since(start)

@@ -10,6 +10,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
 )
 
 // These attributes carry an asynchronous call's settings. They are hidden from
@@ -19,6 +20,7 @@ const (
 	attrKey       = "covey-key"
 	attrExecution = "covey-execution"
 	attrOnce      = "covey-once"
+	attrInputName = frame.AttributeInputName
 	attrWatched   = "covey-watched"
 	// attrRoute names the route that has stored the call. A caller cannot forge it, because the name
 	// of a header has no colon.
@@ -40,6 +42,8 @@ type Submission struct {
 	Once bool
 	// Watched means that someone waits for the result, so the default backoff is too long.
 	Watched bool
+	// InputName is the value of [frame.AttributeInputName], or "".
+	InputName string
 	// Stream, if set, replaces Body. Size is its length, or -1 if that is unknown.
 	Stream io.Reader
 	Size   int64
@@ -69,7 +73,7 @@ func (c *Submission) Message(now time.Time) *eventspb.Message {
 		m.Attributes[attrWatched] = "true"
 	}
 	for name, value := range map[string]string{
-		attrQualifier: c.Qualifier, attrKey: c.Key, attrExecution: c.Execution, attrRoute: c.Attributes.Get(asserted.Trigger),
+		attrInputName: c.InputName, attrQualifier: c.Qualifier, attrKey: c.Key, attrExecution: c.Execution, attrRoute: c.Attributes.Get(asserted.Trigger),
 		events.AttrTrace: c.Trace, events.AttrCaller: c.Caller, events.AttrDepth: depthText(c.Depth),
 	} {
 		if value != "" {
@@ -118,7 +122,11 @@ func callOf(rule *Rule, m *eventspb.Message) *plugins.Call {
 	if rule.Payload == nil { // an asynchronous call
 		call.Qualifier = cmp.Or(attrs[attrQualifier], rule.Qualifier)
 		call.Execution = attrs[attrExecution]
+		call.Watched = attrs[attrWatched] != ""
 		trigger = cmp.Or(attrs[attrRoute], trigger)
+		if name := attrs[attrInputName]; name != "" {
+			call.Assert(frame.AttributeInputName, name)
+		}
 	}
 	if trigger != "" {
 		call.Assert(asserted.Trigger, trigger)

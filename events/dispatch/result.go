@@ -46,6 +46,8 @@ type Result struct {
 	// HTTPStatus is the status that the function set, if any.
 	HTTPStatus  int    `json:"http_status,omitempty"`
 	ContentType string `json:"content_type,omitempty"`
+	// Name is the name that the function has given its response, if any.
+	Name string `json:"name,omitempty"`
 	// Error is the function's error, as JSON.
 	Error json.RawMessage `json:"error,omitempty"`
 	// Body holds a small response, and Blob is the digest of a large one.
@@ -132,6 +134,7 @@ func resultOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) *Result 
 		res.Took = a.took
 		res.HTTPStatus = a.status
 		res.ContentType = a.contentType
+		res.Name = a.name
 		if a.failure != nil {
 			res.Error = failureBody(a.failure)
 		}
@@ -189,7 +192,11 @@ func recordOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) ([]byte,
 		if s := a.stored; s != nil && s.dropped != nil {
 			out.Response = standIn(s.bytes, nil)
 		} else if s != nil {
-			out.Response = standIn(s.bytes, m.GetOutput())
+			to := m.GetOutput()
+			if s.output == nil {
+				to = nil
+			}
+			out.Response = standIn(s.bytes, to)
 		}
 		if a.status != 0 {
 			out.Status = a.status

@@ -235,7 +235,7 @@ func (c *DetectConfig) detectBases() error {
 
 // try starts a runtime as an instance would, without giving it a function.
 func (c *DetectConfig) try(ctx context.Context, rt *Runtime, root *sandbox.Image) error {
-	b, err := startRuntime(ctx, c.Sandbox, rt, sandbox.Spec{Instance: "probe", Image: root})
+	b, err := startRuntime(ctx, c.Sandbox, rt, sandbox.Spec{Instance: "probe", Image: root}, 0)
 	if errors.Is(err, fs.ErrPermission) && rt.Program != nil && root == nil {
 		return fmt.Errorf("%w; make the covey binary executable for all users (chmod 755)", err)
 	} else if err != nil {

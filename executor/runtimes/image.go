@@ -65,7 +65,7 @@ func (p *Pool) takeImage(ctx context.Context, f Function) (*Host, error) {
 	}
 	h := &Host{Image: img, Fetched: time.Since(begun), release: img.Release}
 	root := &sandbox.Image{Dir: p.images.Dir(), Layers: img.Dirs}
-	if err := p.spawn(ctx, h, p.warmPools[ForImage(f.Runtime)], sandbox.Spec{Image: root, Mounts: f.Mounts, Memory: f.Memory, Scratch: f.Scratch}); err != nil {
+	if err := p.spawn(ctx, h, p.warmPools[ForImage(f.Runtime)], sandbox.Spec{Image: root, Mounts: f.Mounts, Memory: f.Memory, Scratch: f.Scratch}, f.Heap); err != nil {
 		img.Release()
 		return nil, err
 	}

@@ -245,7 +245,7 @@ func hasModules(dir string) (found bool) {
 
 // prepare calls work with a process that has the limits of a preparation, and logs a failure.
 func (p *Pool) prepare(ctx context.Context, rt *Runtime, spec sandbox.Spec, urgent bool, work func(context.Context, *prewarmed) error) error {
-	b, err := p.start(ctx, rt, spec)
+	b, err := p.start(ctx, rt, spec, spec.Memory)
 	if err != nil {
 		return err
 	}

@@ -21,8 +21,8 @@ const (
 	// Python process takes about 8 MiB. Larger bursts start processes on demand.
 	warmPoolSize = 2
 	// maxSizes is for how many memory limits a runtime with a HeapFlag is prewarmed. usualMemory,
-	// the default of functions, is one of them until others have displaced it.
-	maxSizes, usualMemory = 4, 256 << 20
+	// the heap of a function without a limit, is one of them until others have displaced it.
+	maxSizes, usualMemory = 4, 2 << 30
 	// refillAfter delays the refill after a process is taken, so that it does not
 	// compete with the cold start.
 	refillAfter = 25 * time.Millisecond
@@ -39,13 +39,14 @@ type prewarmed struct {
 }
 
 // start starts a runtime process with the image, mounts and limits of spec, which may all be empty.
-func (p *Pool) start(ctx context.Context, rt *Runtime, spec sandbox.Spec) (*prewarmed, error) {
+// heap is the memory that it plans with, or 0.
+func (p *Pool) start(ctx context.Context, rt *Runtime, spec sandbox.Spec, heap int64) (*prewarmed, error) {
 	spec.Instance = fmt.Sprintf("prewarmed-%s-%d", rt.Name, p.serial.Add(1))
-	return startRuntime(ctx, p.cfg.Sandbox, rt, spec)
+	return startRuntime(ctx, p.cfg.Sandbox, rt, spec, heap)
 }
 
-func startRuntime(ctx context.Context, box *sandbox.Sandbox, rt *Runtime, spec sandbox.Spec) (_ *prewarmed, err error) {
-	b := &prewarmed{memory: spec.Memory}
+func startRuntime(ctx context.Context, box *sandbox.Sandbox, rt *Runtime, spec sandbox.Spec, heap int64) (_ *prewarmed, err error) {
+	b := &prewarmed{memory: heap}
 	var theirs [7]*os.File
 	defer func() {
 		for _, f := range theirs {
@@ -74,8 +75,8 @@ func startRuntime(ctx context.Context, box *sandbox.Sandbox, rt *Runtime, spec s
 	spec.Stderr = theirs[2]
 	spec.ReadProc = rt.Native
 	spec.AwaitsImage = rt.inImage && spec.Image == nil
-	if rt.HeapFlag != nil && spec.Memory > 0 {
-		spec.Args = slices.Insert(slices.Clone(rt.Args), 1, rt.HeapFlag(spec.Memory))
+	if rt.HeapFlag != nil && heap > 0 {
+		spec.Args = slices.Insert(slices.Clone(rt.Args), 1, rt.HeapFlag(heap))
 	}
 	if rt.inImage && rt.webServer {
 		for i, end := range []**os.File{&spec.Init, &spec.Spawner} {
@@ -259,7 +260,7 @@ func (p *warmPool) add(ctx context.Context) time.Duration {
 	p.mu.Lock()
 	memory, _ := p.missingLocked()
 	p.mu.Unlock()
-	b, err := p.pool.start(ctx, p.rt, sandbox.Spec{Memory: memory})
+	b, err := p.pool.start(ctx, p.rt, sandbox.Spec{Memory: memory}, memory)
 	if err == nil {
 		b.process.DivideWeight(backgroundDivisor)
 		if p.pool.writable(p.rt.Name) {

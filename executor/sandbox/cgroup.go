@@ -142,8 +142,10 @@ func (c *cgroup) limitMemory(memory int64) error {
 		return nil
 	}
 	if c.version == 1 {
+		// The limit with swap exists only with swap accounting, and must never be the lower one.
+		_ = c.set("memory", "memory.memsw.limit_in_bytes", memory)
 		err := c.set("memory", "memory.limit_in_bytes", memory)
-		_ = c.set("memory", "memory.memsw.limit_in_bytes", memory) // exists only with swap accounting
+		_ = c.set("memory", "memory.memsw.limit_in_bytes", memory)
 		return err
 	}
 	err := c.set("", "memory.max", memory)

@@ -26,7 +26,7 @@ func childInput() {
 
 func writeInput(t *testing.T, c *child, text string) (outside, inside string) {
 	t.Helper()
-	f, inside, err := c.CreateInput()
+	f, inside, err := c.CreateInput("2023/01.csv")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,7 +61,7 @@ func TestModesShowAnInstanceOnlyItsOwnInputs(t *testing.T) {
 		if _, err := os.Stat(filepath.Dir(outside)); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("the payload outlives its instance: %v", err)
 		}
-		if _, _, err := c.CreateInput(); err == nil {
+		if _, _, err := c.CreateInput("2023/01.csv"); err == nil {
 			t.Error("an instance that has exited got a payload")
 		}
 	})

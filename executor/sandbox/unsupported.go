@@ -168,4 +168,7 @@ func (*Process) Waited() (total, longest time.Duration) { return 0, 0 }
 func (*Sandbox) AvailableCPU() (time.Duration, bool) { return 0, false }
 
 // CreateInput returns ErrUnsupported.
-func (*Process) CreateInput() (*os.File, string, error) { return nil, "", ErrUnsupported }
+func (*Process) CreateInput(string) (*os.File, string, error) { return nil, "", ErrUnsupported }
+
+// RemoveInput does nothing.
+func (*Process) RemoveInput(*os.File) {}

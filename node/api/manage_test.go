@@ -57,7 +57,7 @@ func TestDeployMakesVersionsAndHidesTheEnvironment(t *testing.T) {
 	s := newServer(t, n)
 	w := do(s, "PUT", echoPath, n.deployer, `{"memory_bytes":134217728,"max_queued":0,"env":{"KEY":"hunter3"},`+artifact()+`}`)
 	v := into[wire.Version](t, w, http.StatusCreated)
-	if v.Number != 2 || v.Spec.MemoryBytes != 128<<20 || v.Spec.TimeoutMS != 30000 || v.Spec.MaxQueued == nil || *v.Spec.MaxQueued != 0 {
+	if v.Number != 2 || v.Spec.MemoryBytes != 128<<20 || v.Spec.TimeoutMS != 0 || v.Spec.StartTimeoutMS != 10000 || v.Spec.MaxQueued == nil || *v.Spec.MaxQueued != 0 {
 		t.Errorf("deployed %+v", v)
 	}
 	for _, path := range []string{"", "/versions", "/versions/1", "/versions/2"} {

@@ -3786,7 +3786,7 @@ components:
           minimum: 0
           type: integer
         memory_bytes:
-          description: Memory limit of each instance (default 256MiB; at least 16MiB; at most 1024GiB).
+          description: Memory limit of each instance; by default three quarters of its node's, or 256MiB on a node that does not overcommit (at least 16MiB; at most 1024GiB).
           minimum: 0
           type: integer
         min_instances:
@@ -3852,7 +3852,7 @@ components:
           description: For exec and wasm, send the output as the program writes it, with no limit on its size.
           type: boolean
         timeout_ms:
-          description: Maximum run time of a call; by default 30s, or 5m for http, 15m for workerd and 1h for a job; only a job may exceed 15m (at most 24h).
+          description: Maximum run time of a call; by default 30s, or 5m for http, 15m for workerd and for covey map, and 1h for a job; only a job may exceed 15m (at most 24h).
           minimum: 0
           type: integer
         version:
@@ -4532,7 +4532,7 @@ components:
           minimum: 0
           type: integer
         memory_bytes:
-          description: Memory limit of each instance (default 256MiB; at least 16MiB; at most 1024GiB).
+          description: Memory limit of each instance; by default three quarters of its node's, or 256MiB on a node that does not overcommit (at least 16MiB; at most 1024GiB).
           minimum: 0
           type: integer
         min_instances:
@@ -4604,7 +4604,7 @@ components:
           description: For exec and wasm, send the output as the program writes it, with no limit on its size.
           type: boolean
         timeout_ms:
-          description: Maximum run time of a call; by default 30s, or 5m for http, 15m for workerd and 1h for a job; only a job may exceed 15m (at most 24h).
+          description: Maximum run time of a call; by default 30s, or 5m for http, 15m for workerd and for covey map, and 1h for a job; only a job may exceed 15m (at most 24h).
           minimum: 0
           type: integer
       required: [artifacts]
@@ -4818,6 +4818,7 @@ components:
         job:
           description: '`job` marks the call of a job. Once that has finished, `exit_code` is 0 if it succeeded, or else the code with which its process exited, if it did.'
           type: boolean
+        name: {description: '`name` is the name that the function has given its response, if any.', type: string}
         next: {description: '`next` is the time of the next retry.', format: date-time, type: string}
         node:
           description: '`node` and `took_ms` are the node and duration of the current or last attempt.'
@@ -4985,7 +4986,7 @@ components:
           minimum: 0
           type: integer
         memory_bytes:
-          description: Memory limit of each instance (default 256MiB; at least 16MiB; at most 1024GiB).
+          description: Memory limit of each instance; by default three quarters of its node's, or 256MiB on a node that does not overcommit (at least 16MiB; at most 1024GiB).
           minimum: 0
           type: integer
         min_instances:
@@ -5051,7 +5052,7 @@ components:
           description: For exec and wasm, send the output as the program writes it, with no limit on its size.
           type: boolean
         timeout_ms:
-          description: Maximum run time of a call; by default 30s, or 5m for http, 15m for workerd and 1h for a job; only a job may exceed 15m (at most 24h).
+          description: Maximum run time of a call; by default 30s, or 5m for http, 15m for workerd and for covey map, and 1h for a job; only a job may exceed 15m (at most 24h).
           minimum: 0
           type: integer
       required: [artifacts]
@@ -5257,7 +5258,7 @@ components:
           minimum: 0
           type: integer
         memory_bytes:
-          description: Memory limit of each instance (default 256MiB; at least 16MiB; at most 1024GiB).
+          description: Memory limit of each instance; by default three quarters of its node's, or 256MiB on a node that does not overcommit (at least 16MiB; at most 1024GiB).
           minimum: 0
           type: integer
         min_instances:
@@ -5323,7 +5324,7 @@ components:
           description: For exec and wasm, send the output as the program writes it, with no limit on its size.
           type: boolean
         timeout_ms:
-          description: Maximum run time of a call; by default 30s, or 5m for http, 15m for workerd and 1h for a job; only a job may exceed 15m (at most 24h).
+          description: Maximum run time of a call; by default 30s, or 5m for http, 15m for workerd and for covey map, and 1h for a job; only a job may exceed 15m (at most 24h).
           minimum: 0
           type: integer
       required: [artifacts]
@@ -5378,6 +5379,7 @@ components:
         job:
           description: '`job` marks the call of a job. Once that has finished, `exit_code` is 0 if it succeeded, or else the code with which its process exited, if it did.'
           type: boolean
+        name: {description: '`name` is the name that the function has given its response, if any.', type: string}
         next: {description: '`next` is the time of the next retry.', format: date-time, type: string}
         node:
           description: '`node` and `took_ms` are the node and duration of the current or last attempt.'
@@ -5519,7 +5521,7 @@ components:
           description: Largest history of one durable execution, with its inputs and results (default 100MiB).
           minimum: 0
           type: integer
-        max_memory_bytes: {description: Largest memory limit that a function may request., minimum: 0, type: integer}
+        max_memory_bytes: {description: Largest memory limit that a function may have., minimum: 0, type: integer}
         max_payload_bytes: {description: Largest request body of a call., minimum: 0, type: integer}
         max_state_bytes:
           description: Quota for the definitions of functions, triggers, releases and other resources (default 32MiB).
@@ -6776,9 +6778,12 @@ components:
         input:
           $ref: '#/components/schemas/ObjectRef'
           description: '`input` replaces `body` with the data of an object, which the caller must be allowed to read.'
+        name:
+          description: '`name` is the name of the payload, such as a file''s, which the function gets. It has up to 1,024 bytes of UTF-8.'
+          type: string
         output:
           $ref: '#/components/schemas/ObjectRef'
-          description: '`output` is where a successful call stores its response. The caller must be allowed to write there.'
+          description: '`output` is where a successful call stores its response, unless the function names that itself. The caller must be allowed to write there.'
       required: [id]
       type: object
     Submissions:

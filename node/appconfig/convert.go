@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -21,9 +20,6 @@ func ConfigOf(spec *wire.FunctionSpec) (*clusterpb.VersionConfig, error) {
 	}
 	settings := Function(cfg)
 	err := settings.Read(setting.StructOf(spec))
-	if cfg.Preload {
-		cfg.MemoryBytes = cmp.Or(cfg.MemoryBytes, state.PreloadMemory)
-	}
 	settings.SetDefaults()
 	cfg.Runtime = cmp.Or(cfg.Runtime, runtimeinfo.Go)
 	if spec.Rate == 0 && spec.Burst == 0 {
@@ -61,6 +57,13 @@ func SpecOf(cfg *clusterpb.VersionConfig) wire.FunctionSpec {
 		KeyedHandlers: cfg.GetKeyedHandlers(), KeylessHandlers: cfg.GetKeylessHandlers(),
 	}
 	Function(cfg).CopyTo(&spec)
+	// These two behave differently once they are set, so an update must not set them.
+	if cfg.GetMemoryIsDefault() {
+		spec.MemoryBytes = 0
+	}
+	if cfg.GetTimeoutIsDefault() {
+		spec.TimeoutMS = 0
+	}
 	if p := cfg.GetPermissions(); p != nil {
 		spec.Permissions = new(append([]string{}, p.GetRules()...))
 	}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -59,10 +60,19 @@ func TestEveryFunctionSettingIsStoredAndShown(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantSet(t, cfg, "env_names", "sealed_env", "inventory", "network_restricted", "affinity_cookie", "by_hand")
+	wantSet(t, cfg, "env_names", "sealed_env", "inventory", "network_restricted", "affinity_cookie", "by_hand", "memory_is_default", "timeout_is_default")
 	cfg.EnvNames, spec.Env["a"] = []string{"a"}, wire.Redacted
 	if diff := cmp.Diff(spec, SpecOf(cfg)); diff != "" {
 		t.Errorf("sent (-) and shown (+) differ:\n%s", diff)
+	}
+}
+
+func TestUpdateLeavesMemoryAndTimeoutUnset(t *testing.T) {
+	t.Parallel()
+	spec := SpecOf(state.WithDefaults(&clusterpb.VersionConfig{Runtime: "go"}))
+	cfg, err := ConfigOf(&spec)
+	if cfg = state.WithDefaults(cfg); err != nil || !cfg.GetMemoryIsDefault() || !cfg.GetTimeoutIsDefault() || cfg.GetMemoryBytes() != state.DefaultMemory {
+		t.Errorf("got %v, %v", cfg, err)
 	}
 }
 
@@ -84,7 +94,7 @@ func TestEveryLimitIsStoredAndShown(t *testing.T) {
 func TestDeclaredDefaultsAndBoundsApplyToTheAPI(t *testing.T) {
 	t.Parallel()
 	cfg, err := ConfigOf(&wire.FunctionSpec{})
-	if err != nil || cfg.GetRuntime() != "go" || cfg.GetMemoryBytes() != 256<<20 || cfg.GetRate() != nil {
+	if err != nil || cfg.GetRuntime() != "go" || cfg.GetMemoryBytes() != 0 || cfg.GetRate() != nil {
 		t.Errorf("defaults: %v, %v", cfg, err)
 	}
 	_, err = ConfigOf(&wire.FunctionSpec{MemoryBytes: 1, Provisioned: []wire.Provision{{Count: 1, Zone: "Mars"}}})

@@ -53,9 +53,9 @@ func Function(c *clusterpb.VersionConfig) setting.List {
 		},
 
 		// No runtime can start with less than this Min.
-		{Name: "memory", Value: (*setting.Bytes)(&c.MemoryBytes), Min: 16 << 20, Max: 1 << 40, Default: setting.Bytes(state.DefaultMemory).String(), Help: "memory limit of each instance"},
+		{Name: "memory", Value: (*setting.Bytes)(&c.MemoryBytes), Min: 16 << 20, Max: 1 << 40, Help: "memory limit of each instance; by default three quarters of its node's, or 256MiB on a node that does not overcommit"},
 		{Name: "scratch", Value: (*setting.Bytes)(&c.ScratchBytes), Min: 16 << 20, Max: 1 << 40, Help: "disk space for each instance's temporary files, which otherwise count as its memory"},
-		{Name: "timeout", Value: (*setting.Millis)(&c.TimeoutMs), Max: maxJobTimeout, Help: "maximum run time of a call; by default 30s, or 5m for http, 15m for workerd and 1h for a job; only a job may exceed " + setting.Millis(maxTimeout).String()},
+		{Name: "timeout", Value: (*setting.Millis)(&c.TimeoutMs), Max: maxJobTimeout, Help: "maximum run time of a call; by default 30s, or 5m for http, 15m for workerd and for covey map, and 1h for a job; only a job may exceed " + setting.Millis(maxTimeout).String()},
 		{Name: "job", Value: &c.Job, Help: "run every call in the background, in an instance of its own, for up to 24 hours"},
 		{Name: "durable", Value: &c.Durable, NoFile: true, Help: "run every call as a durable execution, which can wait for days and survives the loss of its node"},
 		{Name: "durableTimeout", Value: (*setting.Millis)(&c.DurableTimeoutMs), Max: 366 * setting.Day, NoFile: true, Help: "maximum duration of a whole execution; by default 366d"},

@@ -9,7 +9,7 @@ import (
 func Limits(l *clusterpb.Limits) setting.List {
 	return setting.List{
 		{Name: "maxFunctions", Value: &l.Functions, Help: "maximum number of functions"},
-		{Name: "maxMemory", Value: (*setting.Bytes)(&l.MemoryBytes), Help: "largest memory limit that a function may request"},
+		{Name: "maxMemory", Value: (*setting.Bytes)(&l.MemoryBytes), Help: "largest memory limit that a function may have"},
 		{Name: "maxTimeout", Value: (*setting.Millis)(&l.TimeoutMs), Help: "longest timeout that a function may request"},
 		{Name: "maxPayload", Value: (*setting.Bytes)(&l.BodyBytes), Help: "largest request body of a call"},
 		{Name: "maxStorage", Value: (*setting.Bytes)(&l.StorageBytes), Help: "storage quota for code, objects, queues, streams and tables"},

@@ -43,9 +43,11 @@ type MapInput struct {
 	Object *wire.ObjectRef
 	Size   int64
 
+	// InputName is the name that the function gets; see [wire.Submission.Name]. The inputs of a batch have none.
+	InputName string
 	// ContentType overrides that of [MapOptions.Call].
 	ContentType string
-	// Output, if set, gets the response, which then stays in the cluster.
+	// Output, if set, gets the response, which then stays in the cluster. One that has names of its own comes as if it were not set.
 	Output *wire.ObjectRef
 	// Err, if set, makes the input fail without a call, in its place among the results.
 	Err error
@@ -87,8 +89,18 @@ type MapProgress struct {
 	Outage error
 	// WaitsFor is set while no node can run the calls, as in "a node with pool=rented". Map waits for one without a limit.
 	WaitsFor string
+	// Slow is an input that has been running far longer than the others took, or nil.
+	Slow *MapStraggler
 	// After an early end, Cancelled counts the calls that Map has cancelled, and Left those that may go on.
 	Cancelled, Left int
+}
+
+// MapStraggler is an input whose call is slow. Of a batch, it is the first.
+type MapStraggler struct {
+	Name   string
+	Number uint32
+	// Running is how long its attempt has been seen to run, and Usual the mean time of the finished calls.
+	Running, Usual time.Duration
 }
 
 // MapShare is one node's part of a run.
@@ -163,8 +175,8 @@ func (o *MapOptions) validate() error {
 // Its memory grows neither with their number nor with their size. A failed input does not stop the
 // others, and is no error of Map.
 //
-// If ctx ends or an error ends the run, Map cancels the calls that are waiting, and leaves the running
-// ones to finish. As every asynchronous call, an input may run twice if its node dies, but it has one result.
+// If ctx ends or an error ends the run, Map cancels its calls, also the running
+// ones. As every asynchronous call, an input may run twice if its node dies, but it has one result.
 // It also runs again if its response has met a full quota. Durable functions are not supported.
 func (c *Client) Map(ctx context.Context, inputs <-chan MapInput, opts MapOptions) (MapProgress, error) {
 	opts.Call.App = cmp.Or(opts.Call.App, "default")
@@ -208,7 +220,7 @@ func (c *Client) MapVersion(ctx context.Context, opts MapOptions) (*wire.Resolve
 
 // Digest identifies all that the function gets for an input. A saved result is valid only for the same digest.
 func (o *MapOptions) Digest(in MapInput) [sha256.Size]byte {
-	settings := fmt.Appendf(nil, "%q %q ", cmp.Or(in.ContentType, o.Call.ContentType), o.Call.Attributes)
+	settings := fmt.Appendf(nil, "%q %q %q ", in.InputName, cmp.Or(in.ContentType, o.Call.ContentType), o.Call.Attributes)
 	switch {
 	case in.Object != nil:
 		return sha256.Sum256(fmt.Appendf(settings, "%q", *in.Object))

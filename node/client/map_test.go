@@ -281,7 +281,7 @@ func TestMapRunsAheadOfASlowInput(t *testing.T) {
 	}
 }
 
-func TestMapCancelsWaitingCallsAndResumes(t *testing.T) {
+func TestMapCancelsItsCallsAndResumes(t *testing.T) {
 	t.Parallel()
 	q := newFakeQueue()
 	c := mapper(t, 0, q)
@@ -290,14 +290,14 @@ func TestMapCancelsWaitingCallsAndResumes(t *testing.T) {
 		ctx, interrupt := context.WithCancel(t.Context())
 		opts := client.MapOptions{Resume: try > 0, Progress: func(p client.MapProgress) {
 			q.with(func() {
-				if p.Succeeded+p.Failed == 2 && len(q.submitted) == 5+2*try {
+				if p.Succeeded+p.Failed == 2 && len(q.submitted) == 5+3*try {
 					interrupt()
 				}
 			})
 		}}
 		_, progress, err := mapTexts(ctx, c, opts, texts...)
 		interrupt()
-		if !errors.Is(err, context.Canceled) || progress.Cancelled != 2 || progress.Left != 1 {
+		if !errors.Is(err, context.Canceled) || progress.Cancelled != 3 || progress.Left != 0 {
 			t.Fatalf("got %+v, %v", progress, err)
 		}
 	}
@@ -305,7 +305,7 @@ func TestMapCancelsWaitingCallsAndResumes(t *testing.T) {
 	got, progress, err := mapTexts(t.Context(), c, client.MapOptions{Resume: true}, append(texts, "new")...)
 	want := []string{"a", "run", "wait", "4: function error: Oops: no luck", "wait", "new"}
 	slices.Sort(q.submitted)
-	if err != nil || !slices.Equal(got, want) || progress.Earlier != 3 || !slices.Equal(q.submitted, []string{"new", "wait", "wait"}) {
+	if err != nil || !slices.Equal(got, want) || progress.Earlier != 2 || !slices.Equal(q.submitted, []string{"new", "run", "wait", "wait"}) {
 		t.Errorf("got %q, %+v, %v, after submitting %q", got, progress, err, q.submitted)
 	}
 }

@@ -25,6 +25,8 @@ const (
 	// After overfullSweeps with far more calls than its window, a run withdraws the newest. Without that, a
 	// thousand slow inputs that follow quick ones would keep other callers waiting, and could expire.
 	overfullSweeps, minWithdrawn = 4, 16
+	// A call is a straggler after straggleFactor times the mean, but nobody minds less than minStraggle.
+	straggleFactor, minStraggle = 5, 10 * time.Second
 	// cleanUpTimeout limits the cancelling and releasing after an early end.
 	cleanUpTimeout = time.Minute
 )
@@ -127,7 +129,7 @@ func (r *mapRun) overflow() []*mapCall {
 
 // ask makes the requests of a poll.
 func (r *mapRun) ask(ctx context.Context, poll *mapPoll) (err error) {
-	if _, err := r.cancelWaiting(ctx, poll.withdraw); err != nil && !transient(err) {
+	if _, err := r.cancel(ctx, poll.withdraw, wire.InvocationWaiting); err != nil && !transient(err) {
 		return err
 	}
 	first := min(len(poll.ids), wire.MaxLookup)
@@ -195,6 +197,7 @@ func (r *mapRun) applyPoll(poll *mapPoll) {
 			return false
 		case !status.Done():
 			r.warnOfAttempt(c, &status.Invocation)
+			c.observe(&status.Invocation)
 			return false
 		default:
 			if status.Status == wire.InvocationCancelled {
@@ -215,6 +218,36 @@ func (r *mapRun) applyPoll(poll *mapPoll) {
 		p.moved = true
 		p.waitsFor = ""
 	}
+}
+
+// observe notes since when the call's present attempt is running.
+func (c *mapCall) observe(status *wire.Invocation) {
+	switch {
+	case status.Status != wire.InvocationRunning:
+		c.running = time.Time{}
+	case c.running.IsZero(), status.Attempts != c.attempts:
+		c.running = time.Now()
+	}
+	c.attempts = status.Attempts
+}
+
+// straggler returns the oldest call that runs far longer than the finished ones did, or nil.
+func (r *mapRun) straggler(now time.Time) *MapStraggler {
+	var all MapShare
+	for _, share := range r.progress.Nodes {
+		all.Calls += share.Calls
+		all.Took += share.Took
+	}
+	if all.Calls == 0 {
+		return nil
+	}
+	usual := all.Took / time.Duration(all.Calls)
+	for _, c := range r.pending[:min(len(r.pending), searchedOldest)] {
+		if running := now.Sub(c.running); !c.running.IsZero() && running > max(minStraggle, straggleFactor*usual) {
+			return &MapStraggler{Name: c.items[0].Name, Number: c.items[0].Number, Running: running, Usual: usual}
+		}
+	}
+	return nil
 }
 
 // warnOfAttempt reports the run's first failed attempt, because the call's retries take a while.
@@ -272,9 +305,9 @@ func (r *mapRun) lookUp(ctx context.Context, lookup wire.InvocationLookup) (mapF
 	return found, nil
 }
 
-// cancelWaiting cancels those of the calls that are not running, and returns the last status of all that the cluster has.
+// cancel cancels those of the calls that have one of the statuses, and returns the last status of all that the cluster has.
 // A call that begins between its lookup and its cancellation is stopped.
-func (r *mapRun) cancelWaiting(ctx context.Context, ids []string) (map[string]*wire.FoundInvocation, error) {
+func (r *mapRun) cancel(ctx context.Context, ids []string, statuses ...string) (map[string]*wire.FoundInvocation, error) {
 	all := map[string]*wire.FoundInvocation{}
 	for page := range slices.Chunk(ids, 4*mapRequests) {
 		found, err := r.find(ctx, page, true)
@@ -285,7 +318,7 @@ func (r *mapRun) cancelWaiting(ctx context.Context, ids []string) (map[string]*w
 		errs := make([]error, len(page))
 		var cancels sync.WaitGroup
 		for i, id := range page {
-			if call := found[id]; call != nil && call.Status == wire.InvocationWaiting {
+			if call := found[id]; call != nil && slices.Contains(statuses, call.Status) {
 				cancels.Go(func() {
 					switch err := r.client.CancelInvocation(ctx, r.Call.App, id); {
 					case err == nil:
@@ -298,18 +331,18 @@ func (r *mapRun) cancelWaiting(ctx context.Context, ids []string) (map[string]*w
 		}
 		cancels.Wait()
 		if err := cmp.Or(errs...); err != nil {
-			return all, fmt.Errorf("cancel waiting calls: %w", err)
+			return all, fmt.Errorf("cancel calls: %w", err)
 		}
 	}
 	return all, nil
 }
 
-// cleanUp cancels the waiting calls of a run that has ended early, oldest first, because those are the next
+// cleanUp cancels the calls of a run that has ended early, oldest first, because those run or are the next
 // to begin. It then releases them, and what the caller has received.
 func (r *mapRun) cleanUp(ctx context.Context) error {
 	ctx, stop := context.WithTimeout(ctx, cleanUpTimeout)
 	defer stop()
-	found, err := r.cancelWaiting(ctx, idsOf(r.pending))
+	found, err := r.cancel(ctx, idsOf(r.pending), wire.InvocationWaiting, wire.InvocationRunning)
 	for _, c := range r.pending {
 		switch call := found[c.id]; {
 		case call == nil && err != nil, call != nil && !call.Done():

@@ -94,6 +94,9 @@ type mapCall struct {
 	// again means that the call is repeated after its release, and repeats how often it has been.
 	again   bool
 	repeats int
+	// running is when the call was first seen running with that many attempts, or zero.
+	running  time.Time
+	attempts uint32
 	// charge is the call's share of the app's storage.
 	charge mapCharge
 	// status is set once the call has finished, and earlier if it had before this run looked for it.
@@ -359,6 +362,7 @@ func (r *mapRun) showProgress() {
 	p.Sent = r.sent.Load()
 	p.Received = r.received.Load()
 	p.WaitsFor = r.poller.waitsFor
+	p.Slow = r.straggler(time.Now())
 	if outage := r.outage.Load(); outage != nil {
 		p.Outage = *outage
 	}

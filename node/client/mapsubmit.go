@@ -145,7 +145,7 @@ func (r *mapRun) nextRequest(idle bool) []*mapCall {
 // messageBytes returns about the size of a small call in the queue.
 func (r *mapRun) messageBytes(c *mapCall) int {
 	const fields = 256
-	n := fields + len(c.input.ContentType) + len(c.input.Body)
+	n := fields + len(c.input.InputName) + len(c.input.ContentType) + len(c.input.Body)
 	for name, value := range r.Call.Attributes {
 		n += len(name) + len(value)
 	}
@@ -226,7 +226,7 @@ func (r *mapRun) adopt(ctx context.Context, calls []*mapCall, search bool) (appl
 func (r *mapRun) submitTogether(ctx context.Context, calls []*mapCall, key string, alone bool) (apply func() error) {
 	in := wire.Submissions{Key: key, Qualifier: fmt.Sprint(r.Version), Attributes: r.Call.Attributes, Watched: true}
 	for _, c := range calls {
-		in.Calls = append(in.Calls, wire.Submission{ID: c.id, ContentType: c.input.ContentType, Body: c.input.Body, Input: c.input.Object, Output: c.input.Output})
+		in.Calls = append(in.Calls, wire.Submission{ID: c.id, Name: c.input.InputName, ContentType: c.input.ContentType, Body: c.input.Body, Input: c.input.Object, Output: c.input.Output})
 	}
 	var out *wire.Submitted
 	inDoubt, err := r.persistSubmission(ctx, func(ctx context.Context) (err error) {
@@ -262,7 +262,7 @@ func (r *mapRun) upload(ctx context.Context, c *mapCall, key string, alone bool)
 	inDoubt, err := r.persistSubmission(ctx, func(ctx context.Context) error {
 		t := newTransfer(ctx, &r.sent)
 		call.Open = func() (io.ReadCloser, error) { return t.open(&c.input) }
-		_, err := r.client.Submit(t.ctx, &call, AsyncOptions{Key: key, Watched: true, Output: c.input.Output})
+		_, err := r.client.Submit(t.ctx, &call, AsyncOptions{Key: key, Watched: true, InputName: c.input.InputName, Output: c.input.Output})
 		unreadable, err = t.end(err)
 		return err
 	})

@@ -100,13 +100,23 @@ func (c *Client) GetObject(ctx context.Context, app, bucket, key string, w io.Wr
 // PutObject stores an object. open is called for each attempt and must return the same
 // data. size is its length, or -1 if unknown.
 func (c *Client) PutObject(ctx context.Context, app, bucket, key, contentType string, open func() (io.ReadCloser, error), size int64) error {
+	_, err := c.UploadObject(ctx, app, bucket, key, contentType, open, size)
+	return err
+}
+
+// UploadObject is like [Client.PutObject], and returns the object's ETag.
+func (c *Client) UploadObject(ctx context.Context, app, bucket, key, contentType string, open func() (io.ReadCloser, error), size int64) (etag string, _ error) {
 	req := &request{
 		method: http.MethodPut, path: objectPath(app, bucket, key), idempotent: size >= 0, size: size, header: http.Header{},
 		// The transport closes the body of a request when it is done with it.
 		body: func() (io.Reader, error) { return open() },
 	}
 	setString(req.header, "Content-Type", contentType)
-	return c.object(ctx, req, func(*http.Response) error { return nil })
+	err := c.object(ctx, req, func(resp *http.Response) error {
+		etag = strings.Trim(resp.Header.Get("ETag"), `"`)
+		return nil
+	})
+	return etag, err
 }
 
 // DeleteObject deletes an object. Deleting a missing object is not an error.

@@ -135,7 +135,7 @@ func (s *shop) rollback(to uint64) uint64 {
 func (s *shop) update(function string, keepLive bool) uint64 {
 	f := s.View().Function("shop", state.FunctionName(function))
 	cfg := proto.CloneOf(f.Version(f.Alias(state.Live).Version).Config)
-	cfg.MemoryBytes, cfg.ByHand = cfg.GetMemoryBytes()+1<<20, []string{"memory"}
+	cfg.MemoryBytes, cfg.MemoryIsDefault, cfg.ByHand = cfg.GetMemoryBytes()+1<<20, false, []string{"memory"}
 	return s.commit(&clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: &clusterpb.Deploy{App: "shop", Name: function, Config: cfg, KeepLive: keepLive}}}).GetVersion()
 }
 

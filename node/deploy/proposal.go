@@ -9,17 +9,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
-	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
 const (
-	// tightMemory is the fraction of its limit beyond which a start leaves too little memory for calls.
-	tightMemory = 0.75
-	// tightForModel replaces it for a large package that has the default limit.
-	tightForModel = 0.4
 	// maxStartTimeout is the highest value of that setting.
 	maxStartTimeout = 5 * time.Minute
 	// firstEphemeralPort is Linux's default. A runtime's own listeners are beyond it.
@@ -42,44 +36,12 @@ func (e *StartCheckError) Unwrap() error { return ErrCheckFailed }
 
 // observed is what a start check has seen of an instance.
 type observed struct {
-	// limit and peak are its memory, and most is the highest limit that its node and its app allow, in bytes.
-	limit, peak, most int64
-	outOfMemory       bool
-	// large means that its package has the size of a model with its libraries.
-	large bool
 	// cpu is how long its start has computed. stillBusy means that it had not finished when its time ran out.
 	startTimeout, cpu time.Duration
 	stillBusy         bool
 	command           string
 	// ports are those on which a web app listened, when it failed to become ready.
 	ports []uint16
-}
-
-// proposeMemory returns a higher limit, if the instance needs one. A limit is no reservation, so it can be generous.
-func proposeMemory(o observed) []wire.ProposedSetting {
-	tight := tightMemory
-	factor := int64(2)
-	// A model's calls need several times what its start does. The mapped pages of its libraries and weights
-	// are not in peak, but must fit too if this instance is the first to read them.
-	if o.large && o.limit == state.DefaultMemory {
-		tight = tightForModel
-		factor = 4
-	}
-	var reason string
-	switch {
-	case o.outOfMemory: // it may need any amount
-		factor *= 2
-		reason = fmt.Sprintf("it ran out of its %s of memory as it started", setting.Rounded(o.limit))
-	case float64(o.peak) > tight*float64(o.limit):
-		reason = fmt.Sprintf("it uses %s of its %s of memory before its first call", setting.Rounded(o.peak), setting.Rounded(o.limit))
-	default:
-		return nil
-	}
-	limit := min(factor*o.limit, o.most>>20<<20)
-	if limit <= o.limit {
-		return nil
-	}
-	return []wire.ProposedSetting{{Name: "memory", Value: setting.Bytes(limit).String(), Reason: reason}}
 }
 
 // proposeStartTimeout returns a longer timeout for a start that computes for longer than it has. Such a
@@ -100,7 +62,7 @@ func proposeStartTimeout(o observed) []wire.ProposedSetting {
 
 // propose returns the settings that an instance has shown a need for.
 func propose(o observed) []wire.ProposedSetting {
-	settings := append(proposeMemory(o), proposeStartTimeout(o)...)
+	settings := proposeStartTimeout(o)
 	ports := slices.DeleteFunc(slices.Clone(o.ports), func(port uint16) bool { return port >= firstEphemeralPort || isDebuggerPort(port) })
 	slices.Sort(ports)
 	// If the command passes $PORT on, another listener is a helper's.
@@ -122,19 +84,15 @@ type findings struct {
 }
 
 // keepFindings records those of a check. failed is nil if the instance has started.
-func (s *Instances) keepFindings(view *state.View, spec *executor.Spec, failed *executor.StartError) {
-	o := observed{limit: spec.Memory, most: s.mostMemory(view, spec), startTimeout: spec.StartTimeout, command: spec.Handler}
-	o.large = !spec.Image && spec.Source != nil && state.IsLarge(spec.Source.Config)
+func (s *Instances) keepFindings(spec *executor.Spec, failed *executor.StartError) {
+	o := observed{startTimeout: spec.StartTimeout, command: spec.Handler}
 	var download string
 	if failed != nil {
-		o.outOfMemory = failed.OutOfMemory
-		o.peak = failed.Memory
 		o.stillBusy = failed.StillBusy
 		o.ports = failed.Ports
 		download = failed.Download
 	} else {
 		started := s.Executor.Started(spec.Key)
-		o.peak = started.Memory
 		o.cpu = started.CPU
 		download = started.Download
 	}
@@ -146,15 +104,6 @@ func (s *Instances) keepFindings(view *state.View, spec *executor.Spec, failed *
 	nonce := spec.Nonce
 	s.findings.Store(nonce, found)
 	time.AfterFunc(proposalTTL, func() { s.findings.CompareAndDelete(nonce, found) })
-}
-
-// mostMemory returns the highest limit with which a version could be deployed to this node.
-func (s *Instances) mostMemory(view *state.View, spec *executor.Spec) int64 {
-	most := s.Executor.Memory().Limit
-	if app := view.App(state.AppName(spec.App)); app != nil && app.Limits.GetMemoryBytes() > 0 {
-		most = min(most, int64(app.Limits.GetMemoryBytes()))
-	}
-	return most
 }
 
 // downloadAdvice says how to package a model, if there is evidence that a start downloads one.

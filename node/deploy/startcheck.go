@@ -212,14 +212,14 @@ func (s *Instances) startHere(ctx context.Context, req startRequest, start func(
 	}
 	err = start(spec, min(req.MemoryWait, checkMemoryWait))
 	if failed, ok := errors.AsType[*executor.StartError](err); ok {
-		s.keepFindings(view, &spec, failed)
+		s.keepFindings(&spec, failed)
 		return failed.Explain(), nil
 	}
 	if failing, ok := errors.AsType[*executor.CrashLoopError](err); ok {
 		return failing.Reason, nil
 	}
 	if err == nil {
-		s.keepFindings(view, &spec, nil)
+		s.keepFindings(&spec, nil)
 	}
 	return "", err
 }

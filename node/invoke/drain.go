@@ -143,6 +143,6 @@ func (r *run) followLive() bool {
 		return false
 	}
 	r.target = r.path.tables.find(view, live)
-	r.call.Timeout = r.target.timeout
+	r.call.Timeout = r.target.timeoutOf(&r.call)
 	return true
 }

@@ -3,6 +3,7 @@ package invoke
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -24,12 +25,13 @@ import (
 // target caches the data derived from one version in one view, so that a warm call
 // needs only a lookup.
 type target struct {
-	version    *state.Version
-	name       string // of the version, "app/name:3"
-	assignment *state.Assignment
-	timeout    time.Duration
-	start      time.Duration // estimated, or 0
-	idempotent bool
+	version        *state.Version
+	name           string // of the version, "app/name:3"
+	assignment     *state.Assignment
+	timeout        time.Duration
+	watchedTimeout time.Duration // see executor.Spec
+	start          time.Duration // estimated, or 0
+	idempotent     bool
 	// rate is the function's rate limit, usually nil.
 	rate *clusterpb.Rate
 	// spec configures the version on this node. It is nil if the version may not run
@@ -76,7 +78,7 @@ func (ts *tables) find(view *state.View, ver *state.Version) *target {
 func newTarget(view *state.View, self state.NodeID, ver *state.Version) *target {
 	t := &target{
 		version: ver, name: ver.Key.String(), assignment: AssignmentOf(view, ver),
-		timeout: ver.Timeout() + extension(ver), idempotent: ver.Config.GetIdempotent() && !ver.Config.GetJob(),
+		timeout: ver.Timeout() + extension(ver), watchedTimeout: watchedTimeout(view, ver), idempotent: ver.Config.GetIdempotent() && !ver.Config.GetJob(),
 	}
 	if f := view.Function(ver.Key.App, ver.Key.Function); f != nil {
 		t.rate = f.Rate()
@@ -159,38 +161,41 @@ func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor
 		return executor.Spec{}, false
 	}
 	artifact := member.Artifact(c)
+	memory, maxMemory := memoryOf(view, ver)
 	return executor.Spec{
-		Key:           KeyOf(ver.Key),
-		Runtime:       c.GetRuntime(),
-		Handler:       cmp.Or(c.GetCommand(), c.GetHandler()),
-		Stdio:         stdio.Options{InitRun: c.GetInitRun(), StreamOutput: c.GetStreamOutput(), OutputType: c.GetOutputType()},
-		Digest:        artifact.GetDigest(),
-		Image:         artifact.GetImage() != nil,
-		Parts:         state.PartDigests(artifact),
-		Base:          base,
-		SharedLayer:   view.SharedLayer().GetDigest(),
-		Memory:        int64(c.GetMemoryBytes()),
-		Timeout:       ver.Timeout(),
-		Extension:     extension(ver),
-		IdleTTL:       time.Duration(c.GetIdleTtlMs()) * time.Millisecond,
-		StartTimeout:  time.Duration(c.GetStartTimeoutMs()) * time.Millisecond,
-		StopTimeout:   cmp.Or(time.Duration(c.GetStopTimeoutMs())*time.Millisecond, state.DefaultStopTimeout),
-		Entrypoint:    c.GetEntrypoint(),
-		Scratch:       int64(c.GetScratchBytes()),
-		Health:        c.GetHealth(),
-		HealthHost:    c.GetHealthHost(),
-		SingleVersion: c.GetSingleVersion(),
-		Sessions:      hasSessions(ver),
-		Concurrency:   int(c.GetConcurrency()),
-		Shareable:     shareable(c),
-		Preload:       c.GetPreload(),
-		Preloadable:   state.MayPreload(c),
-		Source:        ver,
-		Nonce:         ver.Nonce,
-		Created:       ver.Created,
-		Revision:      view.SecretsRevision(ver),
-		Network:       view.NetworkPolicy(ver.Key.App, c),
-		MinLevel:      sandbox.Level(c.GetMinSandbox()),
+		Key:            KeyOf(ver.Key),
+		Runtime:        c.GetRuntime(),
+		Handler:        cmp.Or(c.GetCommand(), c.GetHandler()),
+		Stdio:          stdio.Options{InitRun: c.GetInitRun(), StreamOutput: c.GetStreamOutput(), OutputType: c.GetOutputType()},
+		Digest:         artifact.GetDigest(),
+		Image:          artifact.GetImage() != nil,
+		Parts:          state.PartDigests(artifact),
+		Base:           base,
+		SharedLayer:    view.SharedLayer().GetDigest(),
+		Memory:         memory,
+		MaxMemory:      maxMemory,
+		WatchedTimeout: watchedTimeout(view, ver),
+		Timeout:        ver.Timeout(),
+		Extension:      extension(ver),
+		IdleTTL:        time.Duration(c.GetIdleTtlMs()) * time.Millisecond,
+		StartTimeout:   time.Duration(c.GetStartTimeoutMs()) * time.Millisecond,
+		StopTimeout:    cmp.Or(time.Duration(c.GetStopTimeoutMs())*time.Millisecond, state.DefaultStopTimeout),
+		Entrypoint:     c.GetEntrypoint(),
+		Scratch:        int64(c.GetScratchBytes()),
+		Health:         c.GetHealth(),
+		HealthHost:     c.GetHealthHost(),
+		SingleVersion:  c.GetSingleVersion(),
+		Sessions:       hasSessions(ver),
+		Concurrency:    int(c.GetConcurrency()),
+		Shareable:      shareable(c),
+		Preload:        c.GetPreload(),
+		Preloadable:    state.MayPreload(c),
+		Source:         ver,
+		Nonce:          ver.Nonce,
+		Created:        ver.Created,
+		Revision:       view.SecretsRevision(ver),
+		Network:        view.NetworkPolicy(ver.Key.App, c),
+		MinLevel:       sandbox.Level(c.GetMinSandbox()),
 	}, true
 }
 
@@ -198,6 +203,39 @@ func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor
 func BaseOn(m *state.Member, r *clusterpb.Runtime) (runtimes.Base, bool) {
 	image := m.Artifact(r.GetCurrent())
 	return runtimes.Base{Name: r.GetName(), Digest: image.GetDigest(), Layers: state.PartDigests(image)}, image != nil
+}
+
+// memoryOf returns a version's executor.Spec.Memory and MaxMemory.
+func memoryOf(view *state.View, ver *state.Version) (memory, maxMemory int64) {
+	memory = int64(ver.Config.GetMemoryBytes())
+	if !ver.Config.GetMemoryIsDefault() {
+		return memory, 0
+	}
+	maxMemory = math.MaxInt64
+	if app := view.App(ver.Key.App); app != nil && app.Limits.GetMemoryBytes() > 0 {
+		maxMemory = int64(app.Limits.GetMemoryBytes())
+	}
+	return min(memory, maxMemory), maxMemory
+}
+
+// watchedTimeout returns a version's executor.Spec.WatchedTimeout.
+func watchedTimeout(view *state.View, ver *state.Version) time.Duration {
+	timeout := state.DefaultMapTimeout
+	if app := view.App(ver.Key.App); app != nil && app.Limits.GetTimeoutMs() > 0 {
+		timeout = min(timeout, time.Duration(app.Limits.GetTimeoutMs())*time.Millisecond)
+	}
+	if !ver.Config.GetTimeoutIsDefault() || ver.Config.GetDurable() || timeout <= ver.Timeout() {
+		return 0
+	}
+	return timeout
+}
+
+// timeoutOf returns the longest that a call may run.
+func (t *target) timeoutOf(call *plugins.Call) time.Duration {
+	if call.Watched {
+		return max(t.timeout, t.watchedTimeout)
+	}
+	return t.timeout
 }
 
 // extension returns a version's executor.Spec.Extension.

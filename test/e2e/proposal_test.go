@@ -27,9 +27,9 @@ func TestIntegrationDeployAcceptsItsProposals(t *testing.T) {
 			[]string{"server.js", server + `8000, "127.0.0.1")`, "covey.yaml", "# mine\nruntime: http\nstartTimeout: 3s\n"},
 			[]string{"# mine", "command: node server.js", `PORT: "8000"`},
 		},
-		"tight": {[]string{"main.py", "model = b'm' * (210 << 20)\ndef handler(e, c):\n    return len(b'w' * (64 << 20)) and 'served'\n"}, []string{"memory: 512MiB"}},
-		"large": {[]string{"main.py", "model = b'm' * (300 << 20)\ndef handler(e, c):\n    return 'served'\n"}, []string{"memory: 1GiB"}},
-		"huge":  {[]string{"main.py", "model = b'm' * (800 << 20)\ndef handler(e, c):\n    return 'served'\n"}, []string{"memory: 2GiB"}},
+		"tight": {[]string{"main.py", "model = b'm' * (210 << 20)\ndef handler(e, c):\n    return len(b'w' * (64 << 20)) and 'served'\n"}, nil},
+		"large": {[]string{"main.py", "model = b'm' * (300 << 20)\ndef handler(e, c):\n    return 'served'\n"}, nil},
+		"huge":  {[]string{"main.py", "model = b'm' * (800 << 20)\ndef handler(e, c):\n    return 'served'\n"}, nil},
 	} {
 		dir := folder(t, project.files...)
 		manifest := func() string {
@@ -37,7 +37,7 @@ func TestIntegrationDeployAcceptsItsProposals(t *testing.T) {
 			return string(text)
 		}
 		before := manifest()
-		_, _ = covey("deploy", name+"-unasked", dir, "--data-dir", c.nodes[0].dir) // only the tight one goes live
+		_, _ = covey("deploy", name+"-unasked", dir, "--data-dir", c.nodes[0].dir) // only the models go live
 		if after := manifest(); after != before {
 			t.Errorf("%s: without --yes, the deploy wrote:\n%s", name, after)
 		}

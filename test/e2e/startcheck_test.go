@@ -105,7 +105,7 @@ func TestIntegrationBrokenFunctionsFailAtDeploy(t *testing.T) {
 	}
 
 	out, err := command("function", "update", "f", "-e", "B=secret", "--memory", "64MiB", "-o", "json")
-	const changes = `"changes":[{"setting":"env.B","to":"(redacted)"},{"setting":"memory","from":"256MiB","to":"64MiB"}]`
+	const changes = `"changes":[{"setting":"env.B","to":"(redacted)"},{"setting":"memory","to":"64MiB"}]`
 	if !strings.Contains(strings.Join(strings.Fields(out), ""), changes) || strings.Contains(out, "secret") {
 		t.Errorf("update: %s, %v", out, err)
 	}

@@ -9,12 +9,11 @@ import (
 	"github.com/covey-dev/covey/internal/permission"
 )
 
-// Defaults of Lambda and of Covey.
+// Defaults of Lambda.
 const (
 	lambdaTimeout = 3
-	coveyTimeout  = 30
-	// coveyMemory is also the minimum, in MiB. A handler for 128 MB may need more here, because its files in /tmp count too.
-	coveyMemory = 256
+	// minMemory is in MiB. A handler for 128 MB may need more here, because its files in /tmp count too.
+	minMemory = 256
 	// lambdaScratch is the size of /tmp, in MiB.
 	lambdaScratch = 512
 )
@@ -72,13 +71,11 @@ func (t *translator) declareFunction(r *resource) {
 	t.code(f)
 	t.layers(f)
 	t.checkArchitecture(f)
-	if memory := p.get("MemorySize").number(0); memory > coveyMemory {
-		f.settings.set("memory", mebibytes(memory))
-	}
+	f.settings.set("memory", mebibytes(max(p.get("MemorySize").number(0), minMemory)))
 	if size := p.get("EphemeralStorage", "Size").number(0); size > lambdaScratch {
 		f.settings.set("scratch", mebibytes(size))
 	}
-	f.settings.set("timeout", secondsUnless(p.get("Timeout").number(lambdaTimeout), coveyTimeout))
+	f.settings.set("timeout", seconds(p.get("Timeout").number(lambdaTimeout)))
 	if reserved := p.get("ReservedConcurrentExecutions"); reserved.number(-1) == 0 {
 		t.refuse(reserved, "0 disables the function, which Covey cannot do; leave it out with --skip %s", r.id)
 	} else {

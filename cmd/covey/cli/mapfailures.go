@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -38,8 +37,16 @@ type errorKind struct {
 	named   []string
 }
 
+// inputLabel names an input by its line, or else by its file or object.
+func inputLabel(name string, line uint32) string {
+	if line > 0 {
+		return fmt.Sprint("line ", line)
+	}
+	return cell(name)
+}
+
 func (f *mapFailures) add(r client.MapResult, final bool) {
-	input := cell(cmp.Or(r.Name, fmt.Sprint("line ", r.Number)))
+	input := inputLabel(r.Name, r.Number)
 	text := cell(strings.TrimSpace(r.Err.Error()))
 	at := slices.IndexFunc(f.kinds, func(k *errorKind) bool { return k.text == text })
 	switch {

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -25,6 +26,8 @@ const (
 	mapBarWidth = 20
 	// maxParsedResult is the largest result that `covey map` looks into before it prints it.
 	maxParsedResult = 16 << 20
+	// sniffedTail is how much of the end of a larger one says whether it is text.
+	sniffedTail = 64 << 10
 )
 
 // mapOutput writes the results, the progress and the summary of `covey map`.
@@ -37,22 +40,26 @@ type mapOutput struct {
 	listNodes func() map[string]string
 	// waitsFor is that of the last progress.
 	waitsFor string
-	stdout   *bufio.Writer
-	meter    *meter
-	began    time.Time
+	// slow is the last input that was named as a straggler.
+	slow   string
+	stdout *bufio.Writer
+	meter  *meter
+	began  time.Time
 	// interactive is set if the results go to a terminal, which they share with the progress.
 	interactive bool
 }
 
-// mapLine is what `covey map -o json` prints for an input. A success has one of Result, Text, Base64 and Output.
+// mapLine is what `covey map -o json` prints for an input. A success has one of Result, Text, Base64, Output and Outputs.
+// An input gets a second line if it loses its result to a collision.
 type mapLine struct {
-	Line   uint32          `json:"line,omitempty"`
-	File   string          `json:"file,omitempty"`
-	Status string          `json:"status"`
-	Result json.RawMessage `json:"result,omitempty"`
-	Text   *string         `json:"text,omitempty"`
-	Base64 []byte          `json:"base64,omitempty"`
-	Output string          `json:"output,omitempty"`
+	Line    uint32          `json:"line,omitempty"`
+	File    string          `json:"file,omitempty"`
+	Status  string          `json:"status"`
+	Result  json.RawMessage `json:"result,omitempty"`
+	Text    *string         `json:"text,omitempty"`
+	Base64  []byte          `json:"base64,omitempty"`
+	Output  string          `json:"output,omitempty"`
+	Outputs []string        `json:"outputs,omitempty"`
 	maprun.Outcome
 }
 
@@ -102,7 +109,10 @@ func (o *mapOutput) note(format string, args ...any) {
 
 // result prints an input's outcome.
 func (o *mapOutput) result(r client.MapResult, report maprun.Report) error {
-	line := mapLine{Line: r.Number, File: r.Name, Status: wire.InvocationSucceeded, Output: report.Output, Outcome: report.Outcome}
+	if len(report.Rejected) > 0 {
+		return o.reject(report)
+	}
+	line := mapLine{Line: r.Number, File: r.Name, Status: wire.InvocationSucceeded, Output: report.Output, Outputs: report.Outputs, Outcome: report.Outcome}
 	if r.Err != nil {
 		line.Status = wire.InvocationFailed
 	}
@@ -111,6 +121,22 @@ func (o *mapOutput) result(r client.MapResult, report maprun.Report) error {
 		defer o.stdout.Flush() // the next write returns its error
 	}
 	return o.print(line, report.Response)
+}
+
+// reject prints the inputs whose results the run cannot keep. Only the last belongs to the report's call.
+func (o *mapOutput) reject(report maprun.Report) error {
+	for i, r := range report.Rejected {
+		o.failures.add(client.MapResult{Name: r.Name, Number: r.Number, Err: r.Err}, true)
+		line := mapLine{Line: r.Number, File: r.Name, Status: wire.InvocationFailed, Outcome: maprun.Outcome{Version: o.opts.Version}}
+		if i == len(report.Rejected)-1 {
+			line.Outcome = report.Outcome
+		}
+		line.Error = r.Err.Error()
+		if err := o.print(line, nil); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (o *mapOutput) outcomeOf(r client.MapResult) maprun.Outcome {
@@ -141,7 +167,7 @@ func (o *mapOutput) print(line mapLine, response *io.SectionReader) error {
 			return err
 		}
 		if !o.json() {
-			return o.printResponse(body)
+			return o.printResponse(line, body)
 		}
 		line.setResponse(body)
 	}
@@ -171,11 +197,13 @@ func (l *mapLine) setResponse(body []byte) {
 // printLarge streams a response, as it is or in base64. A write to o.stdout returns the error of any earlier one.
 func (o *mapOutput) printLarge(line mapLine, response *io.SectionReader) error {
 	if !o.json() {
-		var last [1]byte
-		if _, err := response.ReadAt(last[:], response.Size()-1); err != nil {
+		tail := make([]byte, sniffedTail)
+		if _, err := response.ReadAt(tail, response.Size()-sniffedTail); err != nil {
 			return err
 		}
-		if _, err := io.Copy(o.stdout, response); err != nil || last[0] == '\n' {
+		tail = bytes.TrimLeftFunc(tail, func(r rune) bool { return r == utf8.RuneError }) // it may begin inside a character
+		complete := bytes.HasSuffix(tail, []byte("\n")) || len(tail) < sniffedTail-utf8.UTFMax || isBinary(line.ContentType, tail)
+		if _, err := io.Copy(o.stdout, response); err != nil || complete {
 			return err
 		}
 		return o.stdout.WriteByte('\n')
@@ -203,8 +231,21 @@ func (o *mapOutput) nodeName(id string) string {
 	return o.names[id]
 }
 
-// printResponse ends a response with one newline. It puts JSON on one line, so that lines and inputs correspond.
-func (o *mapOutput) printResponse(body []byte) error {
+// isBinary reports whether a response, of which part is given, is no text. Most programs name no type.
+func isBinary(contentType string, part []byte) bool {
+	if maprun.IsJSONType(contentType) || strings.HasPrefix(contentType, "text/") {
+		return false
+	}
+	return bytes.IndexByte(part, 0) >= 0 || !utf8.Valid(part)
+}
+
+// printResponse ends text with one newline. It puts JSON on one line, so that lines and inputs correspond. It adds
+// nothing to binary data, nor to the empty result of a file, such as one in which grep has found nothing.
+func (o *mapOutput) printResponse(line mapLine, body []byte) error {
+	if isBinary(line.ContentType, body) || len(body) == 0 && line.File != "" {
+		_, err := o.stdout.Write(body)
+		return err
+	}
 	body = bytes.TrimSuffix(body, []byte("\n"))
 	var compact bytes.Buffer
 	if bytes.ContainsRune(body, '\n') && json.Compact(&compact, body) == nil {
@@ -220,6 +261,10 @@ func (o *mapOutput) progress(p client.MapProgress) {
 		o.note("waiting for %s", cell(p.WaitsFor))
 	}
 	o.waitsFor = p.WaitsFor
+	if s := p.Slow; s != nil && inputLabel(s.Name, s.Number) != o.slow {
+		o.slow = inputLabel(s.Name, s.Number)
+		o.note("%s is slow: it has run for %s, and the finished calls took %s on average", o.slow, s.Running.Round(time.Second), estimate(wire.Duration(s.Usual)))
+	}
 	o.meter.update("%s", progressLine(p, o.opts.Total(), time.Since(o.began)))
 }
 
@@ -239,6 +284,8 @@ func progressLine(p client.MapProgress, total int, elapsed time.Duration) string
 		parts = append(parts, "waiting for the cluster")
 	case p.WaitsFor != "":
 		parts = append(parts, "waiting for "+cell(p.WaitsFor))
+	case p.Slow != nil:
+		parts = append(parts, fmt.Sprint("slow: ", inputLabel(filepath.Base(p.Slow.Name), p.Slow.Number), " ", p.Slow.Running.Round(time.Second)))
 	case rate > 0 && total > done:
 		left := time.Duration(float64(total-done)/rate+1) * time.Second
 		parts = append(parts, rateText(rate), left.String()+" left")

@@ -8,7 +8,7 @@ import (
 func TestEachRuntimeGetsItsOwnKeys(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)
-	const script = `if [ -n "$COVEY_INIT_RUN" ]; then echo prepared >"$TMPDIR/state"; else cat "$TMPDIR/state"; fi`
+	const script = `if [ -n "$COVEY_INIT_RUN" ]; then echo prepared >"$HOME/state"; else cat "$HOME/state"; fi`
 	s.must(os.WriteFile(s.dir+"/f/once", []byte(script), 0o644))
 	s.want(ExitUsage, s.deploy("  once: {folder: f, runtime: exec, handler: once}"), "set command instead of handler")
 

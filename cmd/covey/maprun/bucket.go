@@ -4,18 +4,28 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"mime"
+	"path"
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/project"
 )
 
 // listPatience is how long a listing that has begun waits out an outage.
 const listPatience = 5 * time.Minute
+
+// uploadsAtOnce hides the round trips of a result with many small files.
+const uploadsAtOnce = 16
 
 // Prefix names the objects whose keys begin with Key.
 type Prefix struct{ App, Bucket, Key string }
@@ -51,19 +61,21 @@ func eachObject(ctx context.Context, c *client.Client, prefix Prefix, visit func
 	}
 }
 
-// outBucket is an --out-dir in a bucket. The cluster writes the results there.
+// outBucket is an --out-dir in a bucket. The cluster writes the results there, except for those that the function names.
 type outBucket struct {
 	client *client.Client
 	// prefix is empty or ends in a slash.
 	prefix Prefix
 	// objects has a hash of each object's name, and one of its name and ETag, as the run began. It is sorted.
 	objects []uint64
+	// removed has a hash of each name that the run has deleted since. The lock of the claims guards it.
+	removed map[uint64]bool
 }
 
 var _ destination = (*outBucket)(nil)
 
 func openBucket(ctx context.Context, c *client.Client, prefix Prefix) (*outBucket, error) {
-	b := &outBucket{client: c, prefix: prefix}
+	b := &outBucket{client: c, prefix: prefix, removed: map[uint64]bool{}}
 	err := eachObject(ctx, c, prefix, func(o client.ObjectInfo) bool {
 		name := strings.TrimPrefix(o.Key, prefix.Key)
 		b.objects = append(b.objects, objectHash(name, ""), objectHash(name, o.ETag))
@@ -81,10 +93,13 @@ func (b *outBucket) prepare(name string, in *client.MapInput) {
 	in.Output = &wire.ObjectRef{Bucket: b.prefix.Bucket, Key: b.prefix.Key + name}
 }
 
-// holds takes an empty ETag for any.
+func (b *outBucket) accepts(name string) bool {
+	return utf8.ValidString(name) && len(b.prefix.Key)+len(name) <= frame.MaxFileName
+}
+
 func (b *outBucket) holds(name, etag string) bool {
 	_, found := slices.BinarySearch(b.objects, objectHash(name, etag))
-	return found
+	return found && !b.removed[objectHash(name, "")]
 }
 
 func (b *outBucket) save(name string, r client.MapResult) (string, error) {
@@ -94,10 +109,22 @@ func (b *outBucket) save(name string, r client.MapResult) (string, error) {
 	return r.Call.Output.ETag, nil
 }
 
-func (b *outBucket) remove(ctx context.Context, name string) error {
-	if !b.holds(name, "") {
-		return nil
+func (b *outBucket) saveFiles(ctx context.Context, files []file) error {
+	uploads, ctx := errgroup.WithContext(ctx)
+	uploads.SetLimit(uploadsAtOnce)
+	for i, f := range files {
+		uploads.Go(func() (err error) {
+			size := f.content.Size()
+			open := func() (io.ReadCloser, error) { return io.NopCloser(io.NewSectionReader(f.content, 0, size)), nil }
+			files[i].sum, err = b.client.UploadObject(ctx, b.prefix.App, b.prefix.Bucket, b.prefix.Key+f.name, mime.TypeByExtension(path.Ext(f.name)), open, size)
+			return err
+		})
 	}
+	return uploads.Wait()
+}
+
+func (b *outBucket) remove(ctx context.Context, name string) error {
+	b.removed[objectHash(name, "")] = true
 	return b.client.DeleteObject(ctx, b.prefix.App, b.prefix.Bucket, b.prefix.Key+name)
 }
 
@@ -108,5 +135,5 @@ func (b *outBucket) each(ctx context.Context, visit func(name string)) error {
 	})
 }
 
-// sync has nothing to do, because a call succeeds only with its object.
+// sync has nothing to do, because an object is durable once it is written.
 func (*outBucket) sync() error { return nil }

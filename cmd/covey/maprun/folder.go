@@ -1,9 +1,12 @@
 package maprun
 
 import (
+	"bytes"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -149,6 +152,13 @@ func (f *outFolder) canCreate(name string) bool {
 	if slices.ContainsFunc(f.stems, func(stem string) bool { return strings.HasPrefix(name, stem+"/") }) {
 		return false
 	}
+	return f.isFree(name)
+}
+
+func (f *outFolder) accepts(name string) bool { return f.claim(name) && f.isFree(name) }
+
+// isFree reports whether the file system takes a name, and has no folder there.
+func (f *outFolder) isFree(name string) bool {
 	info, err := os.Lstat(f.locate(name))
 	if err != nil {
 		return errors.Is(err, fs.ErrNotExist)
@@ -157,6 +167,10 @@ func (f *outFolder) canCreate(name string) bool {
 }
 
 func (f *outFolder) holds(name, sum string) bool {
+	if sum == "" {
+		_, err := os.Lstat(f.locate(name))
+		return err == nil
+	}
 	file, err := os.Open(f.locate(name))
 	if err != nil {
 		return false
@@ -165,32 +179,64 @@ func (f *outFolder) holds(name, sum string) bool {
 	return sumOf(file) == sum
 }
 
-// save gives the file its name only when it is complete.
 func (f *outFolder) save(name string, r client.MapResult) (string, error) {
-	path := f.locate(name)
-	if err := os.MkdirAll(filepath.Dir(path), 0o777); err != nil {
-		return "", err
-	}
 	if r.File == "" {
-		r.File = filepath.Join(f.dir, journalFile+partialSuffix, "result")
-		if err := os.WriteFile(r.File, r.Body, 0o666); err != nil {
-			return "", err
+		return f.write(file{name: name, content: io.NewSectionReader(bytes.NewReader(r.Body), 0, int64(len(r.Body)))})
+	}
+	return fmt.Sprintf("%x", r.SHA256), f.rename(r.File, name)
+}
+
+func (f *outFolder) saveFiles(_ context.Context, files []file) (err error) {
+	for i := range files {
+		if files[i].sum, err = f.write(files[i]); err != nil {
+			return err
 		}
 	}
-	if err := os.Rename(r.File, path); err != nil {
+	return nil
+}
+
+// write gives the file its name only when it is complete.
+func (f *outFolder) write(result file) (sum string, _ error) {
+	mode := fs.FileMode(0o666)
+	if result.executable {
+		mode = 0o777
+	}
+	partial, err := os.OpenFile(filepath.Join(f.dir, journalFile+partialSuffix, "result"), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, mode)
+	if err != nil {
 		return "", err
+	}
+	hash := sha256.New()
+	_, err = io.CopyN(io.MultiWriter(partial, hash), result.content, result.content.Size())
+	if err := errors.Join(err, partial.Close()); err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("%x", hash.Sum(nil)), f.rename(partial.Name(), result.name)
+}
+
+func (f *outFolder) rename(complete, name string) error {
+	path := f.locate(name)
+	if err := os.MkdirAll(filepath.Dir(path), 0o777); err != nil {
+		return err
+	}
+	if err := os.Rename(complete, path); err != nil {
+		return err
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.unsynced = append(f.unsynced, path)
-	return fmt.Sprintf("%x", r.SHA256), nil
+	return nil
 }
 
+// remove also removes the folders that it leaves empty, because another result may need such a name.
 func (f *outFolder) remove(_ context.Context, name string) error {
-	if info, err := os.Lstat(f.locate(name)); err == nil && !info.IsDir() && f.claim(name) {
-		return os.Remove(f.locate(name))
+	if info, err := os.Lstat(f.locate(name)); err != nil || info.IsDir() || !f.claim(name) {
+		return nil
 	}
-	return nil
+	err := os.Remove(f.locate(name))
+	for dir := filepath.Dir(name); dir != "."; dir = filepath.Dir(dir) {
+		_ = syscall.Rmdir(f.locate(dir)) // it fails if the folder has other files
+	}
+	return err
 }
 
 // each skips hidden files.

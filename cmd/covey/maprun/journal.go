@@ -65,7 +65,9 @@ type record struct {
 	Outcome
 	// Sum is the SHA-256 of the result, or its ETag in a bucket.
 	Sum string `json:"sum,omitempty"`
-	// Bytes is the size of the result that follows the record, if the run has no --out-dir.
+	// Files means that a list of named files follows the record, and that Sum is that of the list; see encodeFiles.
+	Files bool `json:"files,omitempty"`
+	// Bytes is the size of what follows the record: that list, or the result if the run has no --out-dir.
 	Bytes int64 `json:"bytes,omitempty"`
 }
 
@@ -214,11 +216,15 @@ func (j *journal) length() int64 {
 	return j.size
 }
 
-func (j *journal) sync() error {
+// flush makes the records outlast the process, though not the machine.
+func (j *journal) flush() error {
 	j.mu.Lock()
-	err := j.out.Flush()
-	j.mu.Unlock()
-	if err != nil {
+	defer j.mu.Unlock()
+	return j.out.Flush()
+}
+
+func (j *journal) sync() error {
+	if err := j.flush(); err != nil {
 		return err
 	}
 	return j.file.Sync()

@@ -1,16 +1,12 @@
 package maprun
 
 import (
-	"bytes"
 	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"slices"
 
-	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/project"
@@ -25,9 +21,13 @@ type destination interface {
 	locate(name string) string
 	// prepare directs an input's result there, or fails an input whose result cannot have that name.
 	prepare(name string, in *client.MapInput)
-	// holds reports whether a result is there, and has the sum that save has returned.
+	// accepts reports whether a result can have that name now.
+	accepts(name string) bool
+	// holds reports whether a result of an earlier part of the run is there, and has the sum that was saved. An empty sum means any.
 	holds(name, sum string) bool
 	save(name string, r client.MapResult) (sum string, _ error)
+	// saveFiles stores named files, and sets their sums. Each appears whole or not at all.
+	saveFiles(ctx context.Context, files []file) error
 	// remove deletes a result if there is one.
 	remove(ctx context.Context, name string) error
 	// each visits the names of all results.
@@ -43,6 +43,8 @@ type Config struct {
 	Objects *Prefix
 	Paths   []string
 	Stdin   io.Reader
+	// Lines means that each line of Stdin, or of the single path, is an input of plain text.
+	Lines bool
 	// ContentType is that of every input, or "" to go by each one's name.
 	ContentType string
 	// Batch is [client.MapOptions.Batch].
@@ -68,8 +70,12 @@ type Run struct {
 	to      destination
 	// earlier is nil if the run begins without results.
 	earlier *origin
-	// wanted has a hash of the name of each input's result. The goroutine that reads the inputs owns it until they end.
-	wanted []uint64
+	claims  claims
+	// rejected counts the inputs that the run has failed after their calls had succeeded.
+	rejected int
+	// hasNamed is set once the function has named a result. firstEmpty is the first empty result that has its input's name.
+	hasNamed   bool
+	firstEmpty string
 	// full is set once the journal takes no more printed results.
 	full bool
 }
@@ -138,47 +144,6 @@ func (m *Run) InputErr() error { return m.source.err }
 
 // Total returns the number of inputs, or 0 while that is unknown.
 func (m *Run) Total() int { return int(m.source.total.Load()) }
-
-// Report is what the user is told about an input.
-type Report struct {
-	Outcome
-	// Output is the file or the object that has the result, if the run has an OutDir.
-	Output string
-	// Response is the result to print, or nil.
-	Response *io.SectionReader
-}
-
-// Record saves an input's outcome, or loads it if an earlier part of the run has saved it. It then calls show,
-// unless the result is in the OutDir already. The report's Response is valid until show returns.
-func (m *Run) Record(ctx context.Context, r client.MapResult, outcome Outcome, show func(Report) error) (err error) {
-	report := Report{Outcome: outcome, Response: io.NewSectionReader(bytes.NewReader(r.Body), 0, int64(len(r.Body)))}
-	if r.File != "" && m.to == nil {
-		file, err := os.Open(r.File)
-		if err != nil {
-			return err
-		}
-		defer file.Close()
-		report.Response = io.NewSectionReader(file, 0, r.Call.Bytes)
-	}
-	switch {
-	case r.Saved && r.Err == nil && m.to != nil:
-		return nil
-	case r.Saved:
-		report.Outcome, report.Response, err = m.load(r)
-		if err == nil && m.to != nil {
-			err = m.to.remove(ctx, m.source.resultName(r.Name, r.Number))
-		}
-	default:
-		report.Output, err = m.save(ctx, r, outcome, report.Response)
-	}
-	if err != nil {
-		return fmt.Errorf("save a result: %w", err)
-	}
-	if r.Err != nil || m.to != nil {
-		report.Response = nil
-	}
-	return show(report)
-}
 
 // openStore opens the journal and the destination.
 func (m *Run) openStore(ctx context.Context, c *client.Client, cluster string) (err error) {
@@ -310,13 +275,14 @@ func (m *Run) MayStopEarly() bool {
 func (m *Run) prepare(in *client.MapInput) {
 	name := m.source.resultName(in.Name, in.Number)
 	if m.to != nil {
+		unread := in.Err
 		m.to.prepare(name, in)
+		if in.Err != nil && m.hadFiles(name) { // its own name may be that of their folder
+			in.Err = unread
+		}
 	}
 	if m.earlier == nil {
 		return
-	}
-	if m.to != nil {
-		m.wanted = append(m.wanted, shortHash([]byte(name)))
 	}
 	if in.Err != nil {
 		return
@@ -329,10 +295,19 @@ func (m *Run) prepare(in *client.MapInput) {
 			in.Err = errors.New(record.Error)
 		}
 	case m.to != nil:
-		in.Saved = m.to.holds(name, record.Sum)
+		in.Saved = m.keepSaved(name, record, result)
 	default:
 		in.Saved = sumOf(result) == record.Sum
 	}
+}
+
+// hadFiles reports whether an input has had named files in an earlier part of the run.
+func (m *Run) hadFiles(input string) bool {
+	if m.earlier == nil {
+		return false
+	}
+	intent, _ := m.journal.find(intentKey(input))
+	return intent != nil
 }
 
 func (m *Run) key(name string, number uint32, digest [sha256.Size]byte) []byte {
@@ -357,36 +332,6 @@ func (m *Run) load(r client.MapResult) (Outcome, *io.SectionReader, error) {
 	return record.Outcome, result, nil
 }
 
-// save stores an outcome, and returns where its result is, if the run has a destination.
-func (m *Run) save(ctx context.Context, r client.MapResult, outcome Outcome, result *io.SectionReader) (output string, err error) {
-	record := record{Key: m.key(r.Name, r.Number, r.Digest), Outcome: outcome}
-	name := m.source.resultName(r.Name, r.Number)
-	var follows io.Reader
-	switch {
-	case m.to != nil && r.Err != nil:
-		err = m.to.remove(ctx, name) // it is the result of what the input was earlier
-	case m.to != nil:
-		output = m.to.locate(name)
-		record.Sum, err = m.to.save(name, r)
-	case r.Err == nil:
-		record.Sum = fmt.Sprintf("%x", r.SHA256)
-		record.Bytes = result.Size()
-		follows = io.NewSectionReader(result, 0, result.Size())
-	}
-	cancelled := r.Call != nil && r.Call.Status == wire.InvocationCancelled // a resumed run repeats it
-	if err != nil || m.journal == nil || cancelled {
-		return output, err
-	}
-	if follows != nil && m.journal.length()+record.Bytes > maxPrintedJournal {
-		if !m.full {
-			m.source.Say("the results exceed %s, so --resume and --retry would compute the later ones again; with --out-dir they would not", setting.Rounded(maxPrintedJournal))
-		}
-		m.full = true
-		return "", nil
-	}
-	return output, m.journal.append(record, follows)
-}
-
 func (m *Run) sync() error {
 	if m.to != nil {
 		if err := m.to.sync(); err != nil {
@@ -397,16 +342,21 @@ func (m *Run) sync() error {
 }
 
 // CheckLeftovers fails if, after a complete run, the destination has results that belong to none of its inputs.
+// It also warns of empty results among named ones, which a program causes that changes only some inputs in place.
 func (m *Run) CheckLeftovers(ctx context.Context) error {
+	if m.hasNamed && m.firstEmpty != "" {
+		m.source.Say("warning: for some inputs the function has neither written a file nor printed anything, so their results are empty, such as %s", m.firstEmpty)
+	}
 	if m.to == nil || m.earlier == nil {
 		return nil
 	}
-	slices.Sort(m.wanted)
+	m.claims.mu.Lock()
+	defer m.claims.mu.Unlock()
 	const maxNamed = 10
 	var named []string
 	count := 0
 	err := m.to.each(ctx, func(name string) {
-		if _, wanted := slices.BinarySearch(m.wanted, shortHash([]byte(name))); !wanted {
+		if !m.claims.hasLocked(name) {
 			count++
 			named = append(named, m.to.locate(name))[:min(count, maxNamed)]
 		}

@@ -3,6 +3,7 @@ package maprun
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -13,6 +14,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"unicode/utf8"
@@ -20,6 +22,7 @@ import (
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/project"
 )
 
@@ -51,11 +54,13 @@ func openSource(cfg *Config) (_ *source, err error) {
 	s := &source{Config: cfg, close: func() {}}
 	paths := cfg.Paths
 	switch {
+	case cfg.Lines && (s.Objects != nil || len(paths) > 1):
+		return nil, project.Inputf("--lines reads standard input or one file on this computer")
 	case s.Objects != nil:
 		s.root = s.Objects.Bucket + ":" + s.Objects.Key[:strings.LastIndexByte(s.Objects.Key, '/')+1]
 	case len(paths) == 0, len(paths) == 1 && paths[0] == "-":
 		s.lines = cfg.Stdin
-	case len(paths) == 1 && (filepath.Ext(paths[0]) == ".jsonl" || filepath.Ext(paths[0]) == ".ndjson"):
+	case len(paths) == 1 && (cfg.Lines || filepath.Ext(paths[0]) == ".jsonl" || filepath.Ext(paths[0]) == ".ndjson"):
 		file, err := os.Open(paths[0])
 		if err != nil {
 			return nil, project.Inputf("read inputs: %w", err)
@@ -67,6 +72,11 @@ func openSource(cfg *Config) (_ *source, err error) {
 		if s.root, err = commonFolder(paths); err != nil {
 			return nil, project.Inputf("read inputs: %w", err)
 		}
+	}
+	if cfg.Lines {
+		cfg.ContentType = cmp.Or(cfg.ContentType, "text/plain")
+	} else if len(s.paths) == 1 && slices.Contains([]string{".txt", ".list", ".lst"}, filepath.Ext(s.paths[0])) {
+		cfg.Say("note: %s is one input; to make each of its lines an input, add --lines", s.paths[0])
 	}
 	if cfg.Batch > 0 && (cfg.Objects != nil || cfg.OutPrefix != nil) {
 		return nil, project.Inputf("--batch joins inputs and divides results on this computer, so neither can be in a bucket")
@@ -115,6 +125,26 @@ func (s *source) resultName(name string, number uint32) string {
 	return strings.TrimPrefix(absolute[len(s.root):], "/")
 }
 
+// inputOf is the inverse of resultName. It returns a file's absolute path.
+func (s *source) inputOf(result string) (name string, number uint32) {
+	switch {
+	case s.Objects != nil:
+		return s.root + result, 0
+	case s.root != "":
+		return filepath.Join(s.root, result), 0
+	}
+	n, _ := strconv.ParseUint(result, 10, 32) // resultName has written it
+	return "", uint32(n)
+}
+
+// nameInput sets the name that the function gets, which must be UTF-8.
+func (s *source) nameInput(in *client.MapInput) {
+	in.InputName = frame.EscapeName(s.resultName(in.Name, in.Number))
+	if in.Err == nil && len(in.InputName) > frame.MaxFileName {
+		in.Err = fmt.Errorf("its path below %s has more than %d bytes; map a deeper folder", s.root, frame.MaxFileName)
+	}
+}
+
 // commonFolder returns the absolute path of the deepest folder that is or holds each of the paths.
 func commonFolder(paths []string) (common string, _ error) {
 	for _, path := range paths {
@@ -160,6 +190,9 @@ func (s *source) stream(ctx context.Context, prepare func(*client.MapInput)) <-c
 		read++
 		if in.Err == nil && s.Batch > 0 {
 			asElement(&in)
+		}
+		if in.Name != "" && s.Batch == 0 {
+			s.nameInput(&in)
 		}
 		prepare(&in)
 		select {
@@ -260,7 +293,7 @@ func checkLine(in *client.MapInput) {
 	}
 	in.Body = bytes.TrimSpace(in.Body) // in other text, a tab may end an empty column
 	if err := json.Unmarshal(in.Body, new(json.RawMessage)); err != nil {
-		in.Err = fmt.Errorf("invalid JSON: %w", err)
+		in.Err = fmt.Errorf("invalid JSON: %w; for lines of plain text, add --lines", err)
 	}
 }
 

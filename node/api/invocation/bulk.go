@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"golang.org/x/net/http/httpguts"
 
@@ -18,6 +19,7 @@ import (
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
 )
 
 // Bulk handles many asynchronous calls at a time. [async.Calls] implements it.
@@ -72,7 +74,7 @@ func (s *Handler) submit(c *rest.Request, in wire.Submissions) (refused []error,
 	shared.Supply(attributes)
 	calls := make([]*dispatch.Submission, len(in.Calls))
 	for i, one := range in.Calls {
-		call := &dispatch.Submission{Call: shared, Watched: in.Watched}
+		call := &dispatch.Submission{Call: shared, Watched: in.Watched, InputName: one.Name}
 		call.RequestID = one.ID
 		call.ContentType = cmp.Or(one.ContentType, "application/json")
 		call.Body = one.Body
@@ -100,12 +102,19 @@ func checkSubmissions(in wire.Submissions) error {
 			return rest.BadRequest(fmt.Sprintf("the id of call %d is not a request ID", i))
 		case !httpguts.ValidHeaderFieldValue(call.ContentType):
 			return rest.BadRequest(fmt.Sprintf("the content type of call %d is not valid in a header", i))
+		case !validInputName(call.Name):
+			return rest.BadRequest(fmt.Sprintf("the name of call %d must have up to %d bytes of UTF-8", i, frame.MaxFileName))
 		case len(call.Body) > wire.MaxSubmittedBody || total > wire.MaxSubmittedBytes:
 			return rest.Error(http.StatusRequestEntityTooLarge, wire.CodeTooLarge,
 				fmt.Sprintf("a payload may have %d bytes, and all together %d; give a larger one a request of its own", wire.MaxSubmittedBody, wire.MaxSubmittedBytes))
 		}
 	}
 	return nil
+}
+
+// validInputName reports whether a message and a variable can hold a name.
+func validInputName(name string) bool {
+	return len(name) <= frame.MaxFileName && utf8.ValidString(name) && !strings.ContainsRune(name, 0)
 }
 
 // maxAttributeBytes bounds the attributes that each of the calls stores.

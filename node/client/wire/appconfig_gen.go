@@ -29,11 +29,11 @@ type FunctionSpec struct {
 	SecretFiles []string `json:"secret_files,omitempty"`
 	// What the function may connect to: internet, none, or names, wildcards, addresses and CIDR ranges, each with an optional port (default internet, unless an admin set another).
 	Network []string `json:"network,omitempty"`
-	// Memory limit of each instance (default 256MiB; at least 16MiB; at most 1024GiB).
+	// Memory limit of each instance; by default three quarters of its node's, or 256MiB on a node that does not overcommit (at least 16MiB; at most 1024GiB).
 	MemoryBytes uint64 `json:"memory_bytes,omitempty"`
 	// Disk space for each instance's temporary files, which otherwise count as its memory (at least 16MiB; at most 1024GiB).
 	ScratchBytes uint64 `json:"scratch_bytes,omitempty"`
-	// Maximum run time of a call; by default 30s, or 5m for http, 15m for workerd and 1h for a job; only a job may exceed 15m (at most 24h).
+	// Maximum run time of a call; by default 30s, or 5m for http, 15m for workerd and for covey map, and 1h for a job; only a job may exceed 15m (at most 24h).
 	TimeoutMS uint64 `json:"timeout_ms,omitempty"`
 	// Run every call in the background, in an instance of its own, for up to 24 hours.
 	Job bool `json:"job,omitempty"`
@@ -108,7 +108,7 @@ type FunctionSpec struct {
 type Limits struct {
 	// Maximum number of functions.
 	MaxFunctions uint32 `json:"max_functions,omitempty"`
-	// Largest memory limit that a function may request.
+	// Largest memory limit that a function may have.
 	MaxMemoryBytes uint64 `json:"max_memory_bytes,omitempty"`
 	// Longest timeout that a function may request.
 	MaxTimeoutMS uint64 `json:"max_timeout_ms,omitempty"`

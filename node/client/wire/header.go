@@ -39,8 +39,10 @@ const (
 	// within a minute. The call leaves no dead letter.
 	HeaderOnce = "X-Covey-Once"
 	// HeaderWatched, set to "true", says that someone waits for an asynchronous call. Its retries then
-	// begin within two seconds, unless the function has a backoff of its own.
+	// begin within two seconds, unless the function has a backoff of its own. It may run for 15 minutes, unless the function has a timeout.
 	HeaderWatched = "X-Covey-Watched"
+	// HeaderInputName is the [Submission.Name] of an asynchronous call, escaped as in a URL's query.
+	HeaderInputName = "X-Covey-Input-Name"
 	// HeaderOutput names the object in which an asynchronous call stores its response, as BUCKET:KEY with
 	// the key escaped as in a URL's query. See [Submission.Output].
 	HeaderOutput = "X-Covey-Output"

@@ -47,6 +47,8 @@ type Invocation struct {
 	HTTPStatus  int    `json:"http_status,omitempty"`
 	ContentType string `json:"content_type,omitempty"`
 	Bytes       int64  `json:"bytes,omitempty"`
+	// Name is the name that the function has given its response, if any.
+	Name string `json:"name,omitempty"`
 	// Dropped means that the function has run, but its response did not fit in the app's storage. Bytes is then its least size.
 	Dropped bool `json:"dropped,omitempty"`
 	// Output is the object that has the response, if the call has asked for that.

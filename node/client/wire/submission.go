@@ -29,9 +29,11 @@ type Submission struct {
 	ContentType string `json:"content_type,omitempty"`
 	// Body is the payload, of at most 32 KiB.
 	Body []byte `json:"body,omitempty"`
+	// Name is the name of the payload, such as a file's, which the function gets. It has up to 1,024 bytes of UTF-8.
+	Name string `json:"name,omitempty"`
 	// Input replaces Body with the data of an object, which the caller must be allowed to read.
 	Input *ObjectRef `json:"input,omitempty"`
-	// Output is where a successful call stores its response. The caller must be allowed to write there.
+	// Output is where a successful call stores its response, unless the function names that itself. The caller must be allowed to write there.
 	Output *ObjectRef `json:"output,omitempty"`
 }
 

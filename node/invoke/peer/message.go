@@ -23,6 +23,7 @@ const (
 	callPinned
 	callBacklog
 	callHasInput // the frame's body lists its pieces; see input.go
+	callWatched
 )
 
 var _ frame.Appender = (*callHead)(nil)
@@ -47,6 +48,9 @@ func (c *callHead) AppendTo(b []byte) []byte {
 	}
 	if c.Exclusive {
 		flags |= callExclusive
+	}
+	if c.Watched {
+		flags |= callWatched
 	}
 	if c.Backlog {
 		flags |= callBacklog
@@ -78,6 +82,7 @@ func (c *callHead) parse(head []byte) error {
 	c.Force = flags&callForced != 0
 	c.Exclusive = flags&callExclusive != 0
 	c.Backlog = flags&callBacklog != 0
+	c.Watched = flags&callWatched != 0
 	c.Proxied = flags&callProxied != 0
 	if flags&callHasUpload != 0 {
 		c.Upload = &plugins.Upload{ID: d.Uint(), Length: size(&d) - 1}

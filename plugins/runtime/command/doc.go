@@ -6,6 +6,11 @@
 // or on the node. The default is the only executable file in the code. The working
 // directory is the read-only code directory.
 //
+// A function without files has a line of shell as its command; see shell.go.
+//
+// Each call has an empty TMPDIR, and an output folder. If the program leaves files there, they are
+// its response, in the format [frame.TypeFiles]. See [workspace].
+//
 // [stdio.Options] holds the function's settings for this runtime.
 //
 // [stdio.Environment] lists the variables that describe a call. A non-zero exit status

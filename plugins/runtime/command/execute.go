@@ -28,8 +28,9 @@ const (
 
 // run holds the environment and I/O of one call's process.
 type run struct {
-	env   []string
-	input []byte
+	program *executable
+	env     []string
+	input   []byte
 	// inputPath, if set, names a file that replaces input.
 	inputPath string
 	stderr    *stdio.Stderr
@@ -59,11 +60,11 @@ func (h *host) execute(ctx context.Context, r *run) (*syscall.Rusage, error) {
 		return nil, fmt.Errorf("create stderr pipe: %w", err)
 	}
 	defer stderr.Close()
-	p, err := h.running.start(h.program, r.env, []uintptr{stdin.Fd(), uintptr(outEnd), uintptr(errEnd)})
+	p, err := h.running.start(r.program, r.env, []uintptr{stdin.Fd(), uintptr(outEnd), uintptr(errEnd)})
 	_ = syscall.Close(outEnd)
 	_ = syscall.Close(errEnd)
 	if err != nil {
-		return nil, h.program.startError(err)
+		return nil, r.program.startError(err)
 	}
 	end := p.terminate
 	if r.job {

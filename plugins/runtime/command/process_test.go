@@ -261,15 +261,16 @@ func TestEndlessOutputIsKilled(t *testing.T) {
 
 func TestInitialisationOfPrograms(t *testing.T) {
 	t.Parallel()
-	const script = `[ -z "$COVEY_INIT_RUN" ] || { echo once >>"$TMPDIR/init"; exit $STATUS; }; cat "$TMPDIR/init"`
+	const script = `[ -z "$COVEY_INIT_RUN" ] || { echo once >>"$HOME/init"; exit $STATUS; }; cat "$HOME/init"`
 	on := frame.Attribute{Name: stdio.EnvInitRun, Value: "1"}
-	f := shell(t, script, on, frame.Attribute{Name: "STATUS", Value: "0"})
+	home := frame.Attribute{Name: "HOME", Value: t.TempDir()}
+	f := shell(t, script, on, home, frame.Attribute{Name: "STATUS", Value: "0"})
 	for range 2 {
 		if got, err := invoke(t.Context(), f, ""); err != nil || got != "once\n" {
 			t.Errorf("got %q, %v", got, err)
 		}
 	}
-	_, err := invoke(t.Context(), shell(t, script, on, frame.Attribute{Name: "STATUS", Value: "1"}), "")
+	_, err := invoke(t.Context(), shell(t, script, on, home, frame.Attribute{Name: "STATUS", Value: "1"}), "")
 	var failed *plugins.InitError
 	if !errors.As(err, &failed) || failed.Type != "ExitCode" {
 		t.Errorf("got %v, want an *InitError", err)

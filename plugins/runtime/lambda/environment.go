@@ -64,6 +64,10 @@ func (i *identity) appendHeaders(b []byte, c *call) []byte {
 	if token := c.Attributes[asserted.FencingToken]; token != "" { // a Lambda function sees no attributes
 		client = `{"custom":{"` + asserted.FencingToken + `":"` + token + `"}}`
 	}
+	if name := c.Attributes[frame.AttributeInputName]; name != "" {
+		quoted, _ := json.Marshal(name) // a string always encodes
+		client = `{"custom":{"` + frame.AttributeInputName + `":` + string(quoted) + `}}`
+	}
 	if t := headerJSON(client); t != "" {
 		b = append(append(b, "\r\nLambda-Runtime-Client-Context: "...), t...)
 	}

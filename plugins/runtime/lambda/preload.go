@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/covey-dev/covey/internal/asserted"
+	"github.com/covey-dev/covey/plugins/frame"
 	pythonruntime "github.com/covey-dev/covey/plugins/runtime/python"
 )
 
@@ -35,6 +36,7 @@ type handover struct {
 	// These are the constants of package asserted.
 	ClientContext string `json:"client_context"`
 	FencingToken  string `json:"fencing_token"`
+	InputName     string `json:"input_name"`
 	SenderPrefix  string `json:"sender_prefix"`
 }
 
@@ -73,7 +75,7 @@ func (p *program) preload() error {
 func (h *host) handOver(p *program, env []string) error {
 	given, _ := json.Marshal(handover{ // numbers and strings always encode
 		Plane: h.plane, Memory: h.setup.Memory, TimeoutMS: h.setup.Timeout.Milliseconds(), ARN: h.identity.arn,
-		ClientContext: asserted.ClientContext, FencingToken: asserted.FencingToken, SenderPrefix: asserted.SenderPrefix,
+		ClientContext: asserted.ClientContext, FencingToken: asserted.FencingToken, InputName: frame.AttributeInputName, SenderPrefix: asserted.SenderPrefix,
 	})
 	if _, err := unix.FcntlInt(uintptr(h.plane), unix.F_SETFD, 0); err != nil {
 		return fmt.Errorf("pass on the data plane: %w", err)

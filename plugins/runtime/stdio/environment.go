@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/internal/asserted"
+	"github.com/covey-dev/covey/plugins/frame"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
@@ -22,6 +23,7 @@ import (
 //	COVEY_NODE          node id
 //	COVEY_DEADLINE_MS   deadline in Unix milliseconds
 //	COVEY_CONTENT_TYPE  content type of the payload
+//	COVEY_INPUT_NAME    name of a map's file or object
 //	COVEY_TRACE         W3C traceparent
 //	COVEY_DEPTH         nesting depth of function-to-function calls
 //	COVEY_ATTRIBUTES    all attributes as a JSON object
@@ -47,6 +49,7 @@ func Environment(base []string, i covey.Invocation) []string {
 		add("COVEY_DEADLINE_MS", strconv.FormatInt(i.Deadline.UnixMilli(), 10))
 	}
 	add("COVEY_CONTENT_TYPE", i.ContentType)
+	add("COVEY_INPUT_NAME", frame.UnescapeName(i.Attributes[frame.AttributeInputName]))
 	add("COVEY_TRACE", i.Trace)
 	if i.Depth > 0 {
 		add("COVEY_DEPTH", strconv.Itoa(i.Depth))

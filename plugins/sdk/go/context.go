@@ -147,6 +147,17 @@ func SetContentType(ctx context.Context, contentType string) {
 	}
 }
 
+// InputName returns the name of the file or the object that `covey map` has sent, below the folder of its inputs.
+// It returns "" for any other call.
+func InputName(ctx context.Context) string {
+	return FromContext(ctx).Attributes[frame.AttributeInputName]
+}
+
+// SetResultName sets the path below its --out-dir at which `covey map` saves the output.
+func SetResultName(ctx context.Context, name string) {
+	SetAttribute(ctx, frame.AttributeResultName, name)
+}
+
 // SetStatus sets the HTTP status on routes that forward it. An error status does not
 // fail such a call, but a nested call's caller gets it as an error. A status outside of
 // 200 to 599 fails any call, except for 0, which means the default.

@@ -80,10 +80,11 @@ class Handler:
         }
 
     def client_context(self, attributes):
-        """Returns the fencing token, or else the caller's context without any key that could pass for one."""
+        """Returns the input's name or the fencing token, or else the caller's context without any key that could pass for one."""
         fence, prefix = self.given.fencing_token, self.given.sender_prefix
-        if attributes.get(fence):
-            return json.dumps({"custom": {fence: attributes[fence]}})
+        for name in (self.given.input_name, fence):
+            if attributes.get(name):
+                return json.dumps({"custom": {name: attributes[name]}})
         text = attributes.get(self.given.client_context)
         if not text:
             return None

@@ -59,6 +59,10 @@ class Context {
 		return this.requestId;
 	}
 
+	get inputName() {
+		return this.attributes['covey-input-name'] ?? '';
+	}
+
 	getRemainingTimeInMillis() {
 		return this.deadline === undefined ? Infinity : Math.max(0, this.deadline.getTime() - Date.now());
 	}
@@ -109,6 +113,10 @@ class Context {
 
 	setContentType(contentType) {
 		this.response.contentType = String(contentType);
+	}
+
+	setResultName(name) {
+		this.setAttribute('X-Covey-Result-Name', name);
 	}
 
 	setStatus(status) {

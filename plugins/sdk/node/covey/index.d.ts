@@ -54,6 +54,8 @@ export class Context {
 	readonly depth: number;
 	/** Request metadata, such as the HTTP method and path. */
 	readonly attributes: Record<string, string>;
+	/** The name of the file or the object that `covey map` has sent, below the folder of its inputs, or empty. */
+	readonly inputName: string;
 	/** The raw input, in memory. */
 	readonly payload: Buffer;
 	/**
@@ -71,6 +73,8 @@ export class Context {
 	getRemainingTimeInMillis(): number;
 	/** Sets the response's content type. When streaming, call the setters before the first chunk. */
 	setContentType(contentType: string): void;
+	/** Sets the path below its --out-dir at which `covey map` saves the response. */
+	setResultName(name: string): void;
 	/** Sets the HTTP status on routes that forward it. An error status does not fail the call. */
 	setStatus(status: number): void;
 	/** Adds response metadata, such as an HTTP header. */

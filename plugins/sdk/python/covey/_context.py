@@ -110,6 +110,11 @@ class Context:
         return self.request_id
 
     @property
+    def input_name(self):
+        """The name of the file or the object that `covey map` has sent, below the folder of its inputs, or empty."""
+        return self.attributes.get("covey-input-name", "")
+
+    @property
     def payload(self):
         """The raw bytes of the event. For a payload that may not fit in memory, see as_file."""
         if self._input_file and not self._payload:
@@ -150,6 +155,10 @@ class Context:
     def set_content_type(self, content_type):
         """Set the response's content type. A generator must call this before it yields."""
         self._reply_content_type = content_type
+
+    def set_result_name(self, name):
+        """Set the path below its --out-dir at which `covey map` saves the response."""
+        self.set_attribute("X-Covey-Result-Name", name)
 
     def set_status(self, status):
         """Set the HTTP status on routes that forward it. A nested call's caller gets one from 300 up as an error."""

@@ -10,13 +10,14 @@ import tempfile
 import threading
 
 from ._errors import Error
+from ._host import plain
 
 
 def map(name, inputs, *, batch=None, resume=None, retry=None, return_exceptions=False, progress=None, flags=()):
     """Calls a function for each input across a cluster, and yields the results in the order of the inputs.
 
     It is for scripts and notebooks, and needs the command `covey` on the PATH, or in the variable COVEY_BIN. That
-    finds the cluster as usual. The run begins with the iteration, and closing the generator cancels the waiting calls.
+    finds the cluster as usual. The run begins with the iteration, and closing the generator cancels its calls.
 
     inputs is an iterable of values that JSON can encode. It may also be a pathlib.Path, or a list of them:
     each file at or below those is then an input. A result is a JSON value, a str or bytes, as its content type says.
@@ -176,6 +177,7 @@ def _line_of(value):
 
 
 def _plain(value):
-    if hasattr(value, "tolist"):  # NumPy's and PyTorch's arrays and numbers
-        return value.tolist()
-    raise TypeError(f"an input has a {type(value).__name__}, which JSON cannot encode; to map files, pass a list of only pathlib.Path")
+    try:
+        return plain(value)
+    except TypeError:
+        raise TypeError(f"an input has a {type(value).__name__}, which JSON cannot encode; to map files, pass a list of only pathlib.Path") from None

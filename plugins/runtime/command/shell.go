@@ -1,0 +1,60 @@
+package command
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+
+	covey "github.com/covey-dev/covey/plugins/sdk/go"
+)
+
+// A function without files has a line of shell as its command. The line runs in the call's output folder, beside its
+// input, so it reads as it would for GNU Parallel, with "$1" in place of {}.
+
+const (
+	shellPath = "/bin/sh"
+	// maxArgument is the longest payload that becomes $1. Linux takes 128 KiB.
+	maxArgument = 64 << 10
+)
+
+// isShellLine reports whether a function's command is a line of shell.
+func isShellLine(setup *covey.Setup) bool {
+	entries, err := os.ReadDir(setup.Code)
+	return err == nil && len(entries) == 0 && setup.Handler != ""
+}
+
+// parseLine returns the program for a line of shell. A syntax error thus fails the deploy.
+func parseLine(setup *covey.Setup) (*executable, error) {
+	if out, err := exec.Command(shellPath, "-n", "-c", setup.Handler).CombinedOutput(); err != nil {
+		return nil, covey.Errorf("BadHandler", "command %q: %s (%v)", setup.Handler, bytes.TrimSpace(out), err)
+	}
+	return &executable{path: shellPath, args: []string{"sh", "-c", setup.Handler, "sh"}, dir: setup.Code}, nil
+}
+
+// prepareLine returns the program for one call. $1 is the input's path, or else a payload that is one line of text.
+func (h *host) prepareLine(w *workspace, r *run, path string) (*executable, error) {
+	program := *h.program
+	program.dir = w.output()
+	program.args = slices.Clip(program.args)
+	if path == "" {
+		if line := bytes.TrimSuffix(r.input, []byte("\n")); len(line) > 0 && len(line) <= maxArgument && !bytes.ContainsAny(line, "\n\x00") {
+			program.args = append(program.args, string(line))
+		}
+		return &program, nil
+	}
+	payload, err := r.stdin()
+	if err != nil {
+		return nil, err
+	}
+	defer payload.Close()
+	if err := w.placeInput(path, payload); err != nil {
+		return nil, fmt.Errorf("%w; a line of shell gets a copy of it, so raise --memory or set scratch", err)
+	}
+	if path[0] == '-' { // it must not pass for an option
+		path = "./" + path
+	}
+	program.args = append(program.args, path)
+	return &program, nil
+}
