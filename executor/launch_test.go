@@ -28,7 +28,7 @@ func TestEnvironmentIdentifiesFunction(t *testing.T) {
 		s.Memory = 100 << 20
 		s.Env = map[string]string{"COLOR": "red", "COVEY_APP": "forged", "PATH": "/opt/bin"}
 	})
-	env := append(functionEnvironment(&instance{spec: spec, secrets: Secrets{Env: spec.Env}}, runtimes.DefaultEnvironment(), nil), plugins.Environment()...)
+	env := append(functionEnvironment(&instance{spec: spec, memoryLimits: new(Executor).limitsOf(spec), secrets: Secrets{Env: spec.Env}}, runtimes.DefaultEnvironment(), nil), plugins.Environment()...)
 	for _, want := range []string{
 		"COLOR=red", "COVEY_APP=default", "COVEY_FUNCTION=hello", "COVEY_VERSION=1", "PATH=/opt/bin",
 		"COVEY_FUNCTION_MEMORY_BYTES=104857600", "GOMEMLIMIT=94371840", "COVEY_PLUGIN=1",

@@ -64,14 +64,14 @@ func TestKillThatAnotherCallClaimsFailsOnlyThatCall(t *testing.T) {
 			onFakes(t, withHandler(func(_ context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
 				if call.RequestID == "neighbour" {
 					<-time.After(time.Second)
-					return new(plugins.Result), nil
+					return &plugins.Result{Body: call.Body}, nil
 				}
 				f.killChild(false)
 				<-time.After(time.Second + claimWait/2) // the neighbour finishes first
 				if claimed {
 					return nil, &plugins.FunctionError{Type: "Signal", ExitCode: 128 + int(syscall.SIGKILL)}
 				}
-				return new(plugins.Result), nil
+				return &plugins.Result{Body: call.Body}, nil
 			}), func(t *testing.T, r *rig) {
 				spec := testSpec(func(s *Spec) { s.Runtime, s.Concurrency, s.Max, s.Timeout = runtimeinfo.Exec, 2, 1, time.Minute })
 				neighbour := r.start(t.Context(), spec, "neighbour")

@@ -12,11 +12,11 @@ import (
 )
 
 // target runs the program under test on this runtime. The program keeps its state in
-// TMPDIR.
+// HOME.
 func target(t *testing.T, env frame.Attributes) plugintest.Target {
 	target := plugintest.ProcessTarget(plugintest.Process{
 		Command: []string{os.Args[0]},
-		Env:     []string{envBeRuntime + "=1", "TMPDIR=" + t.TempDir(), "PATH=" + os.Getenv("PATH")},
+		Env:     []string{envBeRuntime + "=1", "TMPDIR=" + t.TempDir(), "HOME=" + t.TempDir(), "PATH=" + os.Getenv("PATH")},
 		Setup:   &plugins.Setup{Code: conformance(t), Handler: "conformance", Env: env},
 	})
 	target.Lacks = append(target.Lacks, plugintest.ReachesPlatform)

@@ -150,7 +150,7 @@ func allocate(n int) int {
 
 // add increments a counter stored as files in the private directory. count reads it.
 func add(name string) error {
-	dir := filepath.Join(os.TempDir(), name)
+	dir := filepath.Join(stateDir(), name)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
@@ -158,7 +158,7 @@ func add(name string) error {
 }
 
 func count(name string) int {
-	entries, _ := os.ReadDir(filepath.Join(os.TempDir(), name))
+	entries, _ := os.ReadDir(filepath.Join(stateDir(), name))
 	return len(entries)
 }
 
@@ -176,4 +176,12 @@ func meet(n int) error {
 		}
 	}
 	return &failure{Type: "Alone", Message: fmt.Sprintf("%d of %d came", count(name), n)}
+}
+
+// stateDir returns the folder that the calls of an instance share. With exec, each has a TMPDIR of its own.
+func stateDir() string {
+	if os.Getenv("COVEY_OUTPUT") != "" {
+		return os.Getenv("HOME")
+	}
+	return os.TempDir()
 }
