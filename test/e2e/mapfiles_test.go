@@ -19,6 +19,12 @@ import (
 	"github.com/covey-dev/covey/test/testenv"
 )
 
+// execNode starts a cluster of one node that runs programs.
+func execNode(t *testing.T) operator {
+	c := newClusterWith(t, 1, func(int) []string { return []string{"--runtimes", "exec"} })
+	return operator{t, c.nodes[0].dir}
+}
+
 // deployLine makes a line of shell a function.
 func (o operator) deployLine(name, line string, flags ...string) {
 	o.t.Helper()
@@ -52,7 +58,7 @@ func wantFiles(t *testing.T, dir string, want map[string]string) {
 
 func TestMapGivesAProgramNamedFiles(t *testing.T) {
 	t.Parallel()
-	o := operator{t, newCluster(t, 1).nodes[0].dir}
+	o := execNode(t)
 	large := strings.Repeat("c", 8<<20)
 	dir := folder(t, "in/a.txt", "a", "in/sub/b c.txt", "b", "in/-large.txt", large,
 		"script/run", `#!/bin/sh
@@ -93,7 +99,7 @@ func TestMapGivesAProgramNamedFiles(t *testing.T) {
 
 func TestLineOfShellWorksOnItsInputInPlace(t *testing.T) {
 	t.Parallel()
-	o := operator{t, newCluster(t, 1).nodes[0].dir}
+	o := execNode(t)
 	dir := folder(t, "in/caf\xe9", "ab", "in/clean", "ab", "in/split", "ab")
 	o.deployLine("edit", `case $1 in
 		clean) ;;
@@ -108,7 +114,7 @@ func TestLineOfShellWorksOnItsInputInPlace(t *testing.T) {
 
 func TestMapTakesPlainLinesAndKeepsBinaryResults(t *testing.T) {
 	t.Parallel()
-	o := operator{t, newCluster(t, 1).nodes[0].dir}
+	o := execNode(t)
 	dir := folder(t, "list.txt", "one two\n$(three)\n")
 	o.deployLine("binary", `printf '%s\0' "$1"`)
 	o.mapSays(false, "add --lines", "map binary <%s/list.txt", dir)
@@ -121,8 +127,7 @@ func TestMapTakesPlainLinesAndKeepsBinaryResults(t *testing.T) {
 
 func TestInterruptStopsAMapsRunningJobs(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1)
-	o := operator{t, c.nodes[0].dir}
+	o := execNode(t)
 	o.deployLine("sleeper", "sleep 600", "--set", "job=true")
 	cmd := exec.Command(coveyBin, "map", "sleeper", "--data-dir", o.dir)
 	cmd.Env = environment()
