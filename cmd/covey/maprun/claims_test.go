@@ -202,7 +202,7 @@ func TestFolderHasExactlyTheResultsThatShareNoName(t *testing.T) {
 			files := a.files(number)
 			fails := files == nil || slices.ContainsFunc(slices.Collect(maps.Keys(files)), func(name string) bool { return writers[name] > 1 })
 			if fails != failed[number] {
-				t.Fatalf("input %d of %q has failed: %t", number, answers, failed[number])
+				t.Fatalf("input %d of %v has failed: %t", number, answers, failed[number])
 			}
 			if !fails {
 				maps.Copy(want, files)
