@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/plugins"
 )
@@ -50,7 +51,7 @@ func (s *slot) lostProcess() error {
 	kills := countKills(in)
 	unclaimed := func() bool { return kills > max(s.kills, int(in.kills.claimed.Load())) }
 	for waited := time.Duration(0); unclaimed() && in.log.Running() > 1 && waited < claimWait; waited += claimWait / 25 {
-		<-time.After(claimWait / 25)
+		backoff.Sleep(in.p.e.ctx, claimWait/25)
 	}
 	if !unclaimed() {
 		return nil

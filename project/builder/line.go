@@ -18,7 +18,8 @@ import (
 // gives the command to a shell.
 func (s *Source) shellLine(opts Options) (*Code, error) {
 	m := s.Manifest
-	if cmp.Or(m.Runtime, runtimeinfo.Exec) != runtimeinfo.Exec || m.Handler != "" || m.Build != "" || len(m.Layers) > 0 {
+	traits := runtimeinfo.Of(cmp.Or(m.Runtime, runtimeinfo.Exec))
+	if !traits.Stdio || !traits.Native || m.Handler != "" || m.Build != "" || len(m.Layers) > 0 {
 		return nil, project.Inputf("a function without files is only a line of shell for the runtime exec; name a PATH after the NAME")
 	}
 	if strings.TrimSpace(m.Command) == "" {
