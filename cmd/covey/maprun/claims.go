@@ -63,15 +63,17 @@ func (c *claims) takeLocked(by *owner) {
 		c.owners = map[uint64]*owner{}
 	}
 	for _, name := range names {
-		if !c.hasLocked(name) {
-			c.owners[shortHash([]byte(name))] = by
+		key := shortHash([]byte(name))
+		if _, claimed := c.owners[key]; !claimed {
+			c.owners[key] = by
 		}
 	}
 }
 
-func (c *claims) hasLocked(name string) bool {
-	_, claimed := c.owners[shortHash([]byte(name))]
-	return claimed
+// isResultLocked reports whether the file of that name is a result of this run. A failed input's names have none.
+func (c *claims) isResultLocked(name string) bool {
+	by, claimed := c.owners[shortHash([]byte(name))]
+	return claimed && (by == nil || !by.failed)
 }
 
 // keepSaved reports whether the destination has all files of a saved result, and then claims them.
@@ -165,7 +167,7 @@ func (m *Run) removeEarlierLocked(ctx context.Context, input string, isNew bool)
 	}
 	earlier, _ := decodeFiles(m.journal.find(intentKey(input)))
 	for _, name := range append(namesOf(earlier), input) {
-		if m.claims.hasLocked(name) || isNew && name == input || !m.to.holds(name, "") {
+		if m.claims.isResultLocked(name) || isNew && name == input || !m.to.holds(name, "") {
 			continue
 		}
 		if err := m.to.remove(ctx, name); err != nil {

@@ -356,7 +356,7 @@ func (m *Run) CheckLeftovers(ctx context.Context) error {
 	var named []string
 	count := 0
 	err := m.to.each(ctx, func(name string) {
-		if !m.claims.hasLocked(name) {
+		if !m.claims.isResultLocked(name) {
 			count++
 			named = append(named, m.to.locate(name))[:min(count, maxNamed)]
 		}
