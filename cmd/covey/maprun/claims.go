@@ -167,7 +167,8 @@ func (m *Run) removeEarlierLocked(ctx context.Context, input string, isNew bool)
 	}
 	earlier, _ := decodeFiles(m.journal.find(intentKey(input)))
 	for _, name := range append(namesOf(earlier), input) {
-		if m.claims.isResultLocked(name) || isNew && name == input || !m.to.holds(name, "") {
+		current := m.claims.isResultLocked(name) || isNew && name == input
+		if current || !m.to.holds(name, "") {
 			continue
 		}
 		if err := m.to.remove(ctx, name); err != nil {

@@ -58,7 +58,8 @@ func filesOf(r client.MapResult, response *io.SectionReader) (files []file, err 
 
 // isBelow reports whether a name is a clean, relative path. Unlike [fs.ValidPath], it takes any encoding.
 func isBelow(name string) bool {
-	return len(name) <= frame.MaxFileName && name != "." && fs.ValidPath(strings.ToValidUTF8(name, "_")) && !strings.ContainsRune(name, 0)
+	clean := name != "." && fs.ValidPath(strings.ToValidUTF8(name, "_"))
+	return clean && len(name) <= frame.MaxFileName && !strings.ContainsRune(name, 0)
 }
 
 // readArchive lists a response of the type [frame.TypeFiles]. The files together are no larger than the response.

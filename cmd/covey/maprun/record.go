@@ -88,7 +88,6 @@ func (m *Run) saveResult(ctx context.Context, r client.MapResult, report *Report
 		return err
 	}
 	saved := record{Key: m.key(r.Name, r.Number, r.Digest), Outcome: report.Outcome}
-	m.hasNamed = m.hasNamed || named
 	if named {
 		for _, f := range files {
 			report.Outputs = append(report.Outputs, m.to.locate(f.name))

@@ -73,8 +73,7 @@ type Run struct {
 	claims  claims
 	// rejected counts the inputs that the run has failed after their calls had succeeded.
 	rejected int
-	// hasNamed is set once the function has named a result. firstEmpty is the first empty result that has its input's name.
-	hasNamed   bool
+	// firstEmpty is the first empty result that has its input's name.
 	firstEmpty string
 	// full is set once the journal takes no more printed results.
 	full bool
@@ -342,9 +341,9 @@ func (m *Run) sync() error {
 }
 
 // CheckLeftovers fails if, after a complete run, the destination has results that belong to none of its inputs.
-// It also warns of empty results among named ones, which a program causes that changes only some inputs in place.
+// It also warns of empty results, which a program causes that works in place and leaves an input unchanged.
 func (m *Run) CheckLeftovers(ctx context.Context) error {
-	if m.hasNamed && m.firstEmpty != "" {
+	if m.firstEmpty != "" {
 		m.source.Say("warning: for some inputs the function has neither written a file nor printed anything, so their results are empty, such as %s", m.firstEmpty)
 	}
 	if m.to == nil || m.earlier == nil {

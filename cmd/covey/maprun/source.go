@@ -60,7 +60,7 @@ func openSource(cfg *Config) (_ *source, err error) {
 		s.root = s.Objects.Bucket + ":" + s.Objects.Key[:strings.LastIndexByte(s.Objects.Key, '/')+1]
 	case len(paths) == 0, len(paths) == 1 && paths[0] == "-":
 		s.lines = cfg.Stdin
-	case len(paths) == 1 && (cfg.Lines || filepath.Ext(paths[0]) == ".jsonl" || filepath.Ext(paths[0]) == ".ndjson"):
+	case len(paths) == 1 && (cfg.Lines || slices.Contains([]string{".jsonl", ".ndjson"}, filepath.Ext(paths[0]))):
 		file, err := os.Open(paths[0])
 		if err != nil {
 			return nil, project.Inputf("read inputs: %w", err)
