@@ -13,6 +13,9 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 
+	"google.golang.org/grpc/connectivity"
+
+	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/gossip"
 	"github.com/covey-dev/covey/cluster/peernet"
@@ -36,11 +39,13 @@ type Cluster struct {
 	// running, they must not take this node back: it would split off at the next partition.
 	removing []state.NodeID
 
-	fsm     *fsm
-	mux     *peernet.Mux
-	group   *raftgroup.Group
-	gossip  *gossip.Gossip
-	conns   *connections
+	fsm    *fsm
+	mux    *peernet.Mux
+	group  *raftgroup.Group
+	gossip *gossip.Gossip
+	conns  *connections
+	// bulk carries the bytes of blobs, behind which leases and commits must not wait.
+	bulk    *connections
 	reads   *readBatch
 	applied *query.Query[state.Index, struct{}]
 	sighted *query.Query[string, raftgroup.Sighting]
@@ -214,7 +219,8 @@ func (c *Cluster) openPeerPort() (func() error, error) {
 	c.conns = newConnections(func(ctx context.Context, id state.NodeID) (net.Conn, error) {
 		return c.Dial(ctx, id, rpcProto)
 	})
-	return func() error { return errors.Join(c.conns.Close(), c.mux.Close()) }, nil
+	c.bulk = newConnections(c.conns.dial, grpc.WithStaticStreamWindowSize(blob.ReadWindow), grpc.WithStaticConnWindowSize(8*blob.ReadWindow))
+	return func() error { return errors.Join(c.conns.Close(), c.bulk.Close(), c.mux.Close()) }, nil
 }
 
 // openGossip binds the gossip port.
@@ -378,7 +384,7 @@ func (c *Cluster) Close() error {
 		c.members.Stop()
 		c.joiners.Stop()
 		c.closeErr = errors.Join(
-			c.group.Close(), c.gossip.Close(), c.conns.Close(), c.mux.Close(), c.fsm.Close(), c.dir.Close(),
+			c.group.Close(), c.gossip.Close(), c.conns.Close(), c.bulk.Close(), c.mux.Close(), c.fsm.Close(), c.dir.Close(),
 		)
 	})
 	return c.closeErr
@@ -463,6 +469,20 @@ func (c *Cluster) Conn(_ context.Context, node state.NodeID) (*grpc.ClientConn, 
 	conn, err := c.conns.get(node)
 	if err != nil {
 		return nil, err
+	}
+	return conn.ClientConn, nil
+}
+
+// BulkConn is like [Cluster.Conn], for large messages. It is another TCP connection, so that small ones do not wait behind them.
+func BulkConn(ctx context.Context, c *Cluster, node state.NodeID) (*grpc.ClientConn, error) {
+	conn, err := c.bulk.get(node)
+	if err != nil {
+		return nil, err
+	}
+	if conn.GetState() == connectivity.TransientFailure {
+		if small, err := c.conns.get(node); err == nil && small.GetState() == connectivity.Ready { // the node is back
+			return c.bulk.ready(ctx, node)
+		}
 	}
 	return conn.ClientConn, nil
 }

@@ -108,7 +108,9 @@ func (c *Cluster) watchState(ctx context.Context) error {
 				close(c.ready)
 			})
 		}
-		c.conns.keep(func(node state.NodeID) bool { return c.admit(node) == nil })
+		admitted := func(node state.NodeID) bool { return c.admit(node) == nil }
+		c.conns.keep(admitted)
+		c.bulk.keep(admitted)
 		c.forgetStops(view)
 		c.Authority() // follows a rotation
 		if int(view.GossipKey().GetRemoved()) != view.RemovedCount() {

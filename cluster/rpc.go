@@ -131,6 +131,8 @@ func clientOptions(dial func(context.Context) (net.Conn, error)) []grpc.DialOpti
 // connections holds one gRPC connection per peer.
 type connections struct {
 	dial func(context.Context, state.NodeID) (net.Conn, error)
+	// options adds to clientOptions.
+	options []grpc.DialOption
 
 	mu     sync.Mutex
 	closed bool
@@ -159,8 +161,8 @@ func newAttempt() *attempt {
 	return &attempt{ctx, fail}
 }
 
-func newConnections(dial func(context.Context, state.NodeID) (net.Conn, error)) *connections {
-	return &connections{dial: dial, conns: map[state.NodeID]*connection{}, replaced: map[state.NodeID]*connection{}}
+func newConnections(dial func(context.Context, state.NodeID) (net.Conn, error), options ...grpc.DialOption) *connections {
+	return &connections{dial: dial, options: options, conns: map[state.NodeID]*connection{}, replaced: map[state.NodeID]*connection{}}
 }
 
 // get returns the connection to a node. It connects on first use.
@@ -185,8 +187,7 @@ func (c *connections) get(node state.NodeID) (*connection, error) {
 	}
 	conn := &connection{}
 	conn.next.Store(newAttempt())
-	var err error
-	conn.ClientConn, err = grpc.NewClient("passthrough:///"+string(node), clientOptions(func(ctx context.Context) (net.Conn, error) {
+	options := clientOptions(func(ctx context.Context) (net.Conn, error) {
 		wire, err := c.dial(ctx, node)
 		if err != nil {
 			conn.next.Swap(newAttempt()).fail()
@@ -194,7 +195,9 @@ func (c *connections) get(node state.NodeID) (*connection, error) {
 			conn.wire.Store(&wire)
 		}
 		return wire, err
-	})...)
+	})
+	var err error
+	conn.ClientConn, err = grpc.NewClient("passthrough:///"+string(node), append(options, c.options...)...)
 	if err != nil {
 		return nil, fmt.Errorf("connect to node %s: %w", node, err)
 	}

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"testing"
+	"time"
 )
 
 // cacheOnly starts the store of a node that is not in the ring. code stays in its cache.
@@ -156,7 +157,8 @@ func TestCacheOnlyNodesFetchFromAllOwners(t *testing.T) {
 	x := c.cacheOnly(nil)
 	first := map[string]bool{}
 	for range 200 {
-		first[x.others(Digest{})[0]] = true
+		owners := x.others(Digest{})[:ownerCount]
+		first[owners[x.speeds.quickest(owners, time.Now())]] = true
 	}
 	if got := slices.Sorted(maps.Keys(first)); !slices.Equal(got, []string{"a", "b", "c"}) {
 		t.Errorf("fetches begin at %v", got)

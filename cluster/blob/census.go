@@ -199,7 +199,7 @@ func (s *Store) list(ctx context.Context, node string, shard int) (Inventory, er
 	if node == s.cfg.Self {
 		return s.ServeList(shard), nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.ChunkTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.StallTimeout)
 	defer cancel()
 	inv, err := s.cfg.Transport.List(ctx, node, shard)
 	if err == nil && inv.Next <= shard && shard < shardCount {

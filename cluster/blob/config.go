@@ -2,6 +2,7 @@ package blob
 
 import (
 	"context"
+	"io"
 	"iter"
 	"time"
 
@@ -36,8 +37,8 @@ type Chunk struct {
 type Transport interface {
 	// Has reports, for each digest, whether node has it.
 	Has(ctx context.Context, node string, digests []Digest) ([]bool, error)
-	// Get reads up to len(buf) bytes of d at offset and returns the blob's size.
-	Get(ctx context.Context, node string, d Digest, offset int64, buf []byte) (n int, size int64, err error)
+	// Get opens d at offset, and returns the blob's size. It buffers at most ReadWindow bytes. The end of ctx ends a Read.
+	Get(ctx context.Context, node string, d Digest, offset int64) (_ io.ReadCloser, size int64, err error)
 	// Put sends one chunk and returns the offset that node expects next. That is the
 	// blob's size once the blob is durable there.
 	Put(ctx context.Context, node string, c Chunk) (next int64, err error)
@@ -125,9 +126,9 @@ type Config struct {
 	// memory. Default 1 MiB.
 	ChunkSize int
 
-	// ChunkTimeout limits one chunk's round trip. It must allow for slow links, but a
-	// hung node delays a deploy by this long. Default 20s.
-	ChunkTimeout time.Duration
+	// StallTimeout is how long a transfer may make no progress, and a question to another node may take.
+	// A hung node delays a deploy by this long. Default 20s.
+	StallTimeout time.Duration
 
 	// SizeMax is the maximum blob size. Default 4 GiB.
 	SizeMax int64
@@ -171,7 +172,7 @@ func DefaultConfig() Config {
 		Sync:         func(context.Context) error { return nil },
 		Logger:       zerolog.Nop(),
 		ChunkSize:    1 << 20,
-		ChunkTimeout: 20 * time.Second,
+		StallTimeout: 20 * time.Second,
 		SizeMax:      4 << 30,
 		FreeMin:      64 << 20,
 		ReplaceAfter: 30 * time.Second,
@@ -199,7 +200,7 @@ func (c *Config) Validate() error {
 	errs.Check(c.FreeMin >= 0, "FreeMin: %d is negative", c.FreeMin)
 	errs.Check(c.ScrubRate > 0, "ScrubRate: %d is not positive", c.ScrubRate)
 	for name, d := range map[string]time.Duration{
-		"ChunkTimeout": c.ChunkTimeout, "ReplaceAfter": c.ReplaceAfter, "RepairEvery": c.RepairEvery,
+		"StallTimeout": c.StallTimeout, "ReplaceAfter": c.ReplaceAfter, "RepairEvery": c.RepairEvery,
 		"GCAfter": c.GCAfter, "ScrubEvery": c.ScrubEvery,
 	} {
 		errs.Check(d > 0, "%s: %v is not positive", name, d)

@@ -5,12 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"slices"
 	"sync"
 
 	"github.com/covey-dev/covey/internal/budget"
-	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 const (
@@ -45,17 +43,7 @@ func (s *Store) fetch(ctx context.Context, d Digest) error {
 
 // others returns the other nodes in d's ring, live ones first.
 func (s *Store) others(d Digest) []string {
-	order := s.cfg.Owners(d)
-	if s.cfg.CacheOnly { // many such nodes start together, and would all fetch the same code from its first owner
-		rand.Shuffle(min(len(order), ownerCount), func(i, j int) { order[i], order[j] = order[j], order[i] })
-	}
-	var ring []string
-	for _, node := range s.aliveFirst(order) {
-		if node != s.cfg.Self {
-			ring = append(ring, node)
-		}
-	}
-	return ring
+	return slices.DeleteFunc(s.aliveFirst(s.cfg.Owners(d)), func(node string) bool { return node == s.cfg.Self })
 }
 
 // fetchFrom downloads d from nodes. If the result is corrupt, it retries each node
@@ -78,100 +66,22 @@ func (s *Store) fetchFrom(ctx context.Context, d Digest, nodes []string) error {
 	return errors.Join(causes...)
 }
 
-// pull downloads one copy, asking each node in turn for the remaining bytes. It does
-// not retry a node that lacks d.
+// pull downloads one copy from nodes, and commits it.
 func (s *Store) pull(ctx context.Context, d Digest, nodes []string) error {
-	buf := s.buffers.Get().(*[]byte)
-	defer s.buffers.Put(buf)
-	p := &download{store: s, digest: d, buf: *buf}
-	defer p.discard()
-	var causes []error
-	for round := range fetchRounds {
-		if round > 0 {
-			if err := retryWait(ctx, round); err != nil {
-				return err
-			}
-		}
-		var again []string
-		causes = nil
-		for _, node := range nodes {
-			done, err := p.from(ctx, node)
-			switch {
-			case done:
-				return err
-			case ctx.Err() != nil:
-				return ctx.Err()
-			case errors.Is(err, ErrNoSpace) || errors.Is(err, errdefs.ErrTooLarge):
-				return err
-			case !errors.Is(err, ErrNotFound):
-				again = append(again, node)
-			}
-			causes = append(causes, fmt.Errorf("node %s: %w", node, err))
-		}
-		nodes = again
-		if len(nodes) == 0 {
-			break
-		}
+	from, err := openDownload(ctx, s, d, 0, nodes)
+	if err != nil {
+		return err
 	}
-	return errors.Join(append(causes, ErrNotFound)...)
-}
-
-// download is a fetch in progress.
-type download struct {
-	store  *Store
-	digest Digest
-	buf    []byte
-	stage  *tempBlob
-	size   int64 // known once stage is not nil
-}
-
-// from downloads chunks from node. If done is true, all bytes have arrived and err is
-// the result of the commit.
-func (p *download) from(ctx context.Context, node string) (done bool, err error) {
-	for {
-		var offset int64
-		if p.stage != nil {
-			offset = p.stage.size
-		}
-		n, size, err := p.store.getChunk(ctx, node, p.digest, offset, p.buf)
-		if err != nil {
-			return false, err
-		}
-		if p.stage == nil {
-			if p.stage, err = p.store.newTempBlob(size, 0); err != nil {
-				return false, err
-			}
-			p.size = size
-		}
-		outOfRange := n < 0 || n > len(p.buf) || int64(n) > size-offset
-		stalled := n == 0 && offset < size
-		if size != p.size || outOfRange || stalled {
-			return false, fmt.Errorf("%w: %d bytes at %d of %d, expected size %d", ErrBadChunk, n, offset, size, p.size)
-		}
-		if _, err := p.stage.Write(p.buf[:n]); err != nil {
-			return false, err
-		}
-		if p.stage.size == p.size {
-			st := p.stage
-			p.stage = nil
-			return true, st.commit(ctx, p.digest)
-		}
+	defer from.Close()
+	stage, err := s.newTempBlob(from.size, 0)
+	if err != nil {
+		return err
 	}
-}
-
-// discard deletes an unfinished download.
-func (p *download) discard() {
-	if p.stage != nil {
-		p.stage.discard()
+	if _, err := io.CopyBuffer(stage, from, make([]byte, min(blockSize, from.size+1))); err != nil {
+		stage.discard()
+		return err
 	}
-}
-
-// getChunk reads one chunk with a timeout, because a node can hang without closing its
-// connection.
-func (s *Store) getChunk(ctx context.Context, node string, d Digest, offset int64, buf []byte) (int, int64, error) {
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.ChunkTimeout)
-	defer cancel()
-	return s.cfg.Transport.Get(ctx, node, d, offset, buf)
+	return stage.commit(ctx, d)
 }
 
 // holders returns the nodes that have d, querying a few at a time.
@@ -207,7 +117,7 @@ func (s *Store) holders(ctx context.Context, d Digest, nodes []string) []string 
 // nodeHas reports whether node has d. It treats errors as false, which only skips one
 // source.
 func (s *Store) nodeHas(ctx context.Context, node string, d Digest) bool {
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.ChunkTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.StallTimeout)
 	defer cancel()
 	has, err := s.cfg.Transport.Has(ctx, node, []Digest{d})
 	return err == nil && len(has) == 1 && has[0]
@@ -245,14 +155,14 @@ func (s *Store) StreamAll(ctx context.Context, d Digest) (io.ReadCloser, int64, 
 
 // stream reads a blob from any intact replica.
 type stream struct {
-	local  *replica // nil while reading from other nodes
+	// One of local and remote is set, unless a read has failed.
+	local  *replica
+	remote *download
 	store  *Store
 	ctx    context.Context
 	digest Digest
-	nodes  []string // tried in order; a failed node moves to the end
-	buf    []byte
-	rest   []byte // unread part of buf
-	offset int64  // offset of the next chunk
+	rest   []byte // unread part of the latest local block
+	offset int64  // of the next local block
 	size   int64
 	loads  int // from the remote store
 }
@@ -261,7 +171,7 @@ var _ io.ReadCloser = (*stream)(nil)
 
 // Read implements io.Reader.
 func (r *stream) Read(p []byte) (int, error) {
-	for len(r.rest) == 0 {
+	for len(r.rest) == 0 && r.remote == nil {
 		if r.offset >= r.size {
 			return 0, io.EOF
 		}
@@ -269,15 +179,22 @@ func (r *stream) Read(p []byte) (int, error) {
 			return 0, r.store.readError(r.ctx, r.digest, err)
 		}
 	}
-	n := copy(p, r.rest)
-	r.rest = r.rest[n:]
-	return n, nil
+	if r.remote == nil {
+		n := copy(p, r.rest)
+		r.rest = r.rest[n:]
+		return n, nil
+	}
+	n, err := r.remote.Read(p)
+	if errors.Is(err, io.EOF) && r.remote.offset >= r.size {
+		return n, io.EOF
+	}
+	return n, r.store.readError(r.ctx, r.digest, err)
 }
 
-// next reads the next block or chunk.
+// next reads the next local block, or else fails over.
 func (r *stream) next() (err error) {
 	if r.local == nil {
-		return r.nextRemote()
+		return r.failOver()
 	}
 	if r.rest, err = r.local.block(r.offset); err != nil {
 		_ = r.Close()
@@ -287,7 +204,7 @@ func (r *stream) next() (err error) {
 	return nil
 }
 
-// failOver reads the first chunk from another node. With a remote store it caches the whole
+// failOver continues on other nodes. With a remote store it caches the whole
 // blob instead, because only a whole blob can be verified.
 func (r *stream) failOver() (err error) {
 	r.local = nil
@@ -305,55 +222,27 @@ func (r *stream) failOver() (err error) {
 		}
 		return err
 	}
-	if err := budget.From(r.ctx).Cover(2 * int64(r.store.cfg.ChunkSize)); err != nil {
+	if err := budget.From(r.ctx).Cover(ReadWindow); err != nil {
 		return err
 	}
 	ring := r.store.others(r.digest)
 	near := min(nearOwners, len(ring))
-	r.nodes = slices.Clone(ring[:near])
-	r.buf = make([]byte, r.store.cfg.ChunkSize)
-	err = r.nextRemote()
+	r.remote, err = openDownload(r.ctx, r.store, r.digest, r.offset, ring[:near])
 	if err != nil && r.ctx.Err() == nil && len(ring) > near {
 		// As in fetch, a non-owner may have a replica.
-		r.nodes = r.store.holders(r.ctx, r.digest, ring[near:])
-		err = r.nextRemote()
+		r.remote, err = openDownload(r.ctx, r.store, r.digest, r.offset, r.store.holders(r.ctx, r.digest, ring[near:]))
+	}
+	if err == nil {
+		r.size = r.remote.size
 	}
 	return err
 }
 
-// nextRemote fetches one chunk, preferring the node that served the previous one.
-func (r *stream) nextRemote() error {
-	var causes []error
-	for try := range fetchRounds * len(r.nodes) {
-		if try > 0 && try%len(r.nodes) == 0 {
-			if err := retryWait(r.ctx, try/len(r.nodes)); err != nil {
-				return err
-			}
-			causes = nil
-		}
-		n, size, err := r.store.getChunk(r.ctx, r.nodes[0], r.digest, r.offset, r.buf)
-		outOfRange := n < 0 || n > len(r.buf)
-		stalled := n == 0 && r.offset < size
-		if err == nil && (outOfRange || stalled) {
-			err = fmt.Errorf("%w: %d bytes at %d of %d", ErrBadChunk, n, r.offset, size)
-		}
-		if err == nil {
-			r.rest = r.buf[:n]
-			r.size = size
-			r.offset += int64(n)
-			return nil
-		}
-		if r.ctx.Err() != nil {
-			return r.ctx.Err()
-		}
-		causes = append(causes, fmt.Errorf("node %s: %w", r.nodes[0], err))
-		r.nodes = append(r.nodes[1:], r.nodes[0])
-	}
-	return errors.Join(append(causes, ErrNotFound)...)
-}
-
-// Close closes the local file, if any.
+// Close ends the download, or closes the local file.
 func (r *stream) Close() error {
+	if r.remote != nil {
+		r.remote.Close()
+	}
 	if r.local == nil {
 		return nil
 	}

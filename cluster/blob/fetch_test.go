@@ -1,12 +1,17 @@
 package blob
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/covey-dev/covey/test/testenv"
 )
@@ -21,7 +26,7 @@ func TestAbsentBlobIsFetchedOnceForAll(t *testing.T) {
 		openers.Go(func() { mustRead(t, c.stores["d"], d, data) })
 	}
 	openers.Wait()
-	if got := c.gets["a"] + c.gets["b"]; got != 10 {
+	if got := c.gets["a"] + c.gets["b"] + c.gets["c"]; got != 10 {
 		t.Errorf("%d chunks were fetched for ten", got)
 	}
 }
@@ -31,15 +36,17 @@ func TestFetchResumesAtAnotherOwner(t *testing.T) {
 	c := newCluster(t, "a", "b", "c", "d")
 	data := content(1, 1000)
 	d := mustPut(t, c.stores["a"], data)
+	first := ""
 	c.onGet = func(node string, offset int64, _ []byte) error {
-		if node == "a" && offset >= 500 {
+		first = cmp.Or(first, node)
+		if node == first && offset >= 500 {
 			return errDown
 		}
 		return nil
 	}
 	mustRead(t, c.stores["d"], d, data)
-	if c.gets["a"] != 6 || c.gets["b"] != 5 {
-		t.Errorf("chunks asked: %v, want 6 of a and 5 of b", c.gets)
+	if c.gets[first] != 6 || c.gets["a"]+c.gets["b"]+c.gets["c"] != 11 {
+		t.Errorf("chunks asked: %v, want 6 of the first owner and 5 of another", c.gets)
 	}
 }
 
@@ -48,8 +55,10 @@ func TestFetchSurvivesCorruptSource(t *testing.T) {
 	c := newCluster(t, "a", "b", "c", "d")
 	data := content(1, 1000)
 	d := mustPut(t, c.stores["a"], data)
+	first := ""
 	c.onGet = func(node string, offset int64, buf []byte) error {
-		if node == "a" && offset == 300 {
+		first = cmp.Or(first, node)
+		if node == first && offset == 300 {
 			buf[0] ^= 1
 		}
 		return nil
@@ -104,9 +113,9 @@ func TestFetchIsCanceledWithItsCaller(t *testing.T) {
 // hung is a Transport that never returns a chunk.
 type hung struct{ *wire }
 
-func (hung) Get(ctx context.Context, _ string, _ Digest, _ int64, _ []byte) (int, int64, error) {
+func (hung) Get(ctx context.Context, _ string, _ Digest, _ int64) (io.ReadCloser, int64, error) {
 	<-ctx.Done()
-	return 0, 0, ctx.Err()
+	return nil, 0, ctx.Err()
 }
 
 func TestHungNodeTimesOut(t *testing.T) {
@@ -127,7 +136,7 @@ func TestCorruptReplicaIsNeverServed(t *testing.T) {
 	d := mustPut(t, c.stores["a"], data)
 	c.corrupt("a", d)
 	c.open("a") // after a restart, nothing is verified
-	if _, _, err := c.stores["a"].ServeGet(t.Context(), d, 0, 10); !errors.Is(err, ErrNotFound) {
+	if _, _, err := c.stores["a"].ServeGet(t.Context(), d, 0); !errors.Is(err, ErrNotFound) {
 		t.Errorf("a corrupt copy was served: %v", err)
 	}
 	mustRead(t, c.stores["d"], d, data)
@@ -164,4 +173,46 @@ func TestQuarantineDeletesOnlyReplacedFiles(t *testing.T) {
 	if files, err := os.ReadDir(filepath.Join(c.dirs["a"], quarantineDir)); err != nil || len(files) != quarantineMax {
 		t.Errorf("quarantine holds %d files, %v", len(files), err)
 	}
+}
+
+func TestSlowDownloadEndsOnlyIfItStandsStill(t *testing.T) {
+	t.Parallel()
+	testenv.FakeTime(t, func(t *testing.T) {
+		c := newCluster(t, "a", "b", "c", "d")
+		data := content(1, 1000)
+		d := mustPut(t, c.stores["a"], data)
+		c.onGet = func(string, int64, []byte) error {
+			time.Sleep(c.stores["d"].cfg.StallTimeout - time.Second)
+			return nil
+		}
+		mustRead(t, c.stores["d"], d, data)
+		if chunks := c.gets["a"] + c.gets["b"] + c.gets["c"]; chunks != 10 {
+			t.Errorf("%d chunks were fetched for ten", chunks)
+		}
+	})
+}
+
+func TestDownloadsLeaveASlowOwner(t *testing.T) {
+	t.Parallel()
+	testenv.FakeTime(t, func(t *testing.T) {
+		c := newCluster(t, "a", "b", "c", "d")
+		data := content(1, 50_000)
+		d := mustPut(t, c.stores["a"], data)
+		synctest.Wait()
+		c.onGet = func(node string, _ int64, _ []byte) error {
+			time.Sleep(5 * time.Millisecond)
+			if node != "b" {
+				time.Sleep(100 * time.Millisecond)
+			}
+			return nil
+		}
+		for range 8 {
+			if got := mustStream(t, c.stores["d"], d, 0); !bytes.Equal(got, data) {
+				t.Fatalf("got %d bytes", len(got))
+			}
+		}
+		if c.gets["a"]+c.gets["c"] > 32 {
+			t.Errorf("chunks by owner: %v; each slow one should get two samples whenever it is unknown", c.gets)
+		}
+	})
 }

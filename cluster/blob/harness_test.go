@@ -162,21 +162,45 @@ func (w *wire) Has(_ context.Context, node string, digests []Digest) ([]bool, er
 	return s.ServeHas(digests), nil
 }
 
-func (w *wire) Get(ctx context.Context, node string, d Digest, offset int64, buf []byte) (int, int64, error) {
+func (w *wire) Get(ctx context.Context, node string, d Digest, offset int64) (io.ReadCloser, int64, error) {
 	s, err := w.to(node)
 	if err != nil {
-		return 0, 0, err
+		return nil, 0, err
 	}
-	w.c.mu.Lock()
-	w.c.gets[node]++
-	hook := w.c.onGet
-	w.c.mu.Unlock()
-	data, size, err := s.ServeGet(ctx, d, offset, len(buf))
-	n := copy(buf, data)
+	r, size, err := s.ServeGet(ctx, d, offset)
+	if err != nil {
+		return nil, 0, err
+	}
+	return &wireReader{ReadCloser: r, wire: w, ctx: ctx, node: node, offset: offset, chunk: s.cfg.ChunkSize}, size, nil
+}
+
+// wireReader counts each chunk of a Get, and passes it to the cluster's onGet.
+type wireReader struct {
+	io.ReadCloser
+	*wire
+	ctx    context.Context
+	node   string
+	offset int64
+	chunk  int
+}
+
+func (r *wireReader) Read(p []byte) (int, error) {
+	if _, err := r.to(r.node); err != nil || r.ctx.Err() != nil {
+		return 0, errors.Join(err, r.ctx.Err())
+	}
+	r.c.mu.Lock()
+	r.c.gets[r.node]++
+	hook := r.c.onGet
+	r.c.mu.Unlock()
+	n, err := r.ReadCloser.Read(p[:min(len(p), r.chunk)])
 	if err == nil && hook != nil {
-		err = hook(node, offset, buf[:n])
+		err = hook(r.node, r.offset, p[:n])
 	}
-	return n, size, err
+	if err != nil {
+		return 0, err
+	}
+	r.offset += int64(n)
+	return n, nil
 }
 
 func (w *wire) Put(ctx context.Context, node string, c Chunk) (int64, error) {

@@ -102,3 +102,12 @@ func setOf(digests []Digest) map[Digest]bool {
 	}
 	return set
 }
+
+// Holders returns the nodes that should have d on their disks, without asking them. With a remote store, none should.
+func (s *Store) Holders(d Digest) []string {
+	if s.usesRemote() {
+		return nil
+	}
+	ring := s.cfg.Owners(d)
+	return ring[:min(len(ring), ownerCount)]
+}

@@ -218,7 +218,7 @@ func (s *Store) has(ctx context.Context, node string, digests []Digest) ([]bool,
 	if node == s.cfg.Self {
 		return s.ServeHas(digests), nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.ChunkTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.StallTimeout)
 	defer cancel()
 	has, err := s.cfg.Transport.Has(ctx, node, digests)
 	if err == nil && len(has) != len(digests) {

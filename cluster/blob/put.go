@@ -237,7 +237,7 @@ func (s *Store) putChunk(ctx context.Context, node string, c Chunk, read func(p 
 	if err := read(c.Data, c.Offset); err != nil {
 		return 0, fmt.Errorf("read blob %s: %w", c.Digest, err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.ChunkTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.StallTimeout)
 	defer cancel()
 	return s.cfg.Transport.Put(ctx, node, c)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -70,9 +71,9 @@ func (s *Store) ServeHas(digests []Digest) []bool {
 	return has
 }
 
-// ServeGet is the server side of Transport.Get. It returns up to length bytes from
-// offset, and the blob's size. It serves only verified local files and never fetches.
-func (s *Store) ServeGet(ctx context.Context, d Digest, offset int64, length int) (data []byte, size int64, err error) {
+// ServeGet is the server side of Transport.Get. It serves only verified local files and never fetches.
+// A damaged replica counts as ErrNotFound, also in Read.
+func (s *Store) ServeGet(ctx context.Context, d Digest, offset int64) (_ io.ReadCloser, size int64, err error) {
 	f, err := s.openLocal(ctx, d)
 	if errors.Is(err, ErrMismatch) {
 		return nil, 0, fmt.Errorf("serve blob %s: %w", d, ErrNotFound)
@@ -80,16 +81,29 @@ func (s *Store) ServeGet(ctx context.Context, d Digest, offset int64, length int
 	if err != nil {
 		return nil, 0, err
 	}
-	defer func() { _ = f.Close() }()
-	size = f.size
-	if offset < 0 || offset > size {
-		return nil, size, fmt.Errorf("%w: offset %d of %d", ErrBadChunk, offset, size)
+	if offset < 0 {
+		return nil, 0, errors.Join(fmt.Errorf("%w: offset %d", ErrBadChunk, offset), f.Close())
 	}
-	data = make([]byte, max(0, min(int64(length), ChunkMax, size-offset)))
-	if err := f.readFull(data, offset); err != nil {
-		return nil, size, fmt.Errorf("serve blob %s: %w", d, ErrNotFound)
+	return &served{replica: f, offset: offset}, f.size, nil
+}
+
+// served reads a replica for another node.
+type served struct {
+	*replica
+	offset int64
+}
+
+func (r *served) Read(p []byte) (int, error) {
+	if r.offset >= r.size {
+		return 0, io.EOF
 	}
-	return data, size, nil
+	data, err := r.block(r.offset)
+	if err != nil {
+		return 0, fmt.Errorf("serve blob %s: %w", r.digest, ErrNotFound)
+	}
+	n := copy(p, data)
+	r.offset += int64(n)
+	return n, nil
 }
 
 // ServePut is the server side of Transport.Put. It returns the next expected offset,

@@ -36,9 +36,10 @@ type Store struct {
 	epoch atomic.Uint64
 	// shards marks the directories that this process has made durable.
 	shards [shardCount]atomic.Bool
-	// buffers holds a *[]byte of Config.ChunkSize for each download, and each whole chunk that is being sent.
+	// buffers holds a *[]byte of Config.ChunkSize for each whole chunk that is being sent.
 	buffers sync.Pool
 	windows sendWindows
+	speeds  speeds
 	// late counts the writes that have returned but are still sending a replica.
 	late atomic.Int64
 	// counting has capacity 1 and serializes censuses. census is the last one.

@@ -2,6 +2,7 @@ package blob
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"io"
 	"testing"
@@ -46,8 +47,10 @@ func TestStreamFailsOverToAnotherOwner(t *testing.T) {
 	c := newCluster(t, "a", "b", "c", "d")
 	data := content(1, 1000)
 	d := mustPut(t, c.stores["a"], data)
+	first := ""
 	c.onGet = func(node string, offset int64, _ []byte) error {
-		if node == "a" && offset >= 500 {
+		first = cmp.Or(first, node)
+		if node == first && offset >= 500 {
 			return errDown
 		}
 		return nil

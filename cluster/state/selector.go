@@ -49,3 +49,20 @@ func (v *View) noneSelected(cfg *clusterpb.VersionConfig, counts func(*Member) b
 
 // SameMembers reports whether no member has joined, changed or left between two views.
 func (v *View) SameMembers(other *View) bool { return v.members == other.members }
+
+// Runs reports whether the member, which may be nil, may run a version now: it is eligible, it has the image of the version's
+// managed runtime, and it has a share of each of the version's limits.
+func (m *Member) Runs(v *View, ver *Version) bool {
+	if m == nil || !m.Eligible(ver.Config) {
+		return false
+	}
+	if base := ver.Config.GetBase(); base != "" && m.Artifact(v.Runtime(base).GetCurrent()).GetImage() == nil {
+		return false
+	}
+	f := v.Function(ver.Key.App, ver.Key.Function)
+	if f != nil && f.MaxConcurrency() > 0 && v.Reservation(f.Key()).Of(m.ID).Share == 0 {
+		return false
+	}
+	_, assigned := v.Share(ver.Key, m.ID)
+	return assigned
+}

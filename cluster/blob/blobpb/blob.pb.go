@@ -142,7 +142,6 @@ type GetRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Digest        []byte                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
 	Offset        int64                  `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
-	Length        int64                  `protobuf:"varint,3,opt,name=length,proto3" json:"length,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -187,13 +186,6 @@ func (x *GetRequest) GetDigest() []byte {
 func (x *GetRequest) GetOffset() int64 {
 	if x != nil {
 		return x.Offset
-	}
-	return 0
-}
-
-func (x *GetRequest) GetLength() int64 {
-	if x != nil {
-		return x.Length
 	}
 	return 0
 }
@@ -530,12 +522,11 @@ const file_cluster_blob_blobpb_blob_proto_rawDesc = "" +
 	"\x06offset\x18\x03 \x01(\x03R\x06offset\x12\x12\n" +
 	"\x04data\x18\x04 \x01(\fR\x04data\"\x1e\n" +
 	"\bPutReply\x12\x12\n" +
-	"\x04next\x18\x01 \x01(\x03R\x04next\"T\n" +
+	"\x04next\x18\x01 \x01(\x03R\x04next\"B\n" +
 	"\n" +
 	"GetRequest\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x16\n" +
-	"\x06offset\x18\x02 \x01(\x03R\x06offset\x12\x16\n" +
-	"\x06length\x18\x03 \x01(\x03R\x06length\"2\n" +
+	"\x06offset\x18\x02 \x01(\x03R\x06offsetJ\x04\b\x03\x10\x04\"2\n" +
 	"\bGetReply\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x03R\x04size\"&\n" +
@@ -555,10 +546,10 @@ const file_cluster_blob_blobpb_blob_proto_rawDesc = "" +
 	"FetchReply\x12\x14\n" +
 	"\x05tried\x18\x01 \x01(\x05R\x05tried\x12\x16\n" +
 	"\x06copied\x18\x02 \x01(\x05R\x06copied\x12\x18\n" +
-	"\afailure\x18\x03 \x01(\tR\afailure2\xb5\x02\n" +
+	"\afailure\x18\x03 \x01(\tR\afailure2\xb7\x02\n" +
 	"\x05Blobs\x129\n" +
-	"\x03Put\x12\x19.covey.blob.v1.PutRequest\x1a\x17.covey.blob.v1.PutReply\x129\n" +
-	"\x03Get\x12\x19.covey.blob.v1.GetRequest\x1a\x17.covey.blob.v1.GetReply\x129\n" +
+	"\x03Put\x12\x19.covey.blob.v1.PutRequest\x1a\x17.covey.blob.v1.PutReply\x12;\n" +
+	"\x03Get\x12\x19.covey.blob.v1.GetRequest\x1a\x17.covey.blob.v1.GetReply0\x01\x129\n" +
 	"\x03Has\x12\x19.covey.blob.v1.HasRequest\x1a\x17.covey.blob.v1.HasReply\x12<\n" +
 	"\x04List\x12\x1a.covey.blob.v1.ListRequest\x1a\x18.covey.blob.v1.ListReply\x12=\n" +
 	"\x05Fetch\x12\x19.covey.blob.v1.HasRequest\x1a\x19.covey.blob.v1.FetchReplyB0Z.github.com/covey-dev/covey/cluster/blob/blobpbb\x06proto3"

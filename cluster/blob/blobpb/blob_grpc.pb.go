@@ -36,8 +36,8 @@ const (
 type BlobsClient interface {
 	// Put stores one chunk. The blob is durable once next equals its size.
 	Put(ctx context.Context, in *PutRequest, opts ...grpc.CallOption) (*PutReply, error)
-	// Get reads a chunk. It fails with NOT_FOUND if the blob is not here.
-	Get(ctx context.Context, in *GetRequest, opts ...grpc.CallOption) (*GetReply, error)
+	// Get reads a blob from an offset to its end, in at least one reply. It fails with NOT_FOUND if the blob is not here.
+	Get(ctx context.Context, in *GetRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[GetReply], error)
 	// Has reports for each digest, in order, whether it is stored here.
 	Has(ctx context.Context, in *HasRequest, opts ...grpc.CallOption) (*HasReply, error)
 	// List returns a page of the blobs on this node's disk.
@@ -64,15 +64,24 @@ func (c *blobsClient) Put(ctx context.Context, in *PutRequest, opts ...grpc.Call
 	return out, nil
 }
 
-func (c *blobsClient) Get(ctx context.Context, in *GetRequest, opts ...grpc.CallOption) (*GetReply, error) {
+func (c *blobsClient) Get(ctx context.Context, in *GetRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[GetReply], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(GetReply)
-	err := c.cc.Invoke(ctx, Blobs_Get_FullMethodName, in, out, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Blobs_ServiceDesc.Streams[0], Blobs_Get_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
-	return out, nil
+	x := &grpc.GenericClientStream[GetRequest, GetReply]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
 }
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Blobs_GetClient = grpc.ServerStreamingClient[GetReply]
 
 func (c *blobsClient) Has(ctx context.Context, in *HasRequest, opts ...grpc.CallOption) (*HasReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
@@ -112,8 +121,8 @@ func (c *blobsClient) Fetch(ctx context.Context, in *HasRequest, opts ...grpc.Ca
 type BlobsServer interface {
 	// Put stores one chunk. The blob is durable once next equals its size.
 	Put(context.Context, *PutRequest) (*PutReply, error)
-	// Get reads a chunk. It fails with NOT_FOUND if the blob is not here.
-	Get(context.Context, *GetRequest) (*GetReply, error)
+	// Get reads a blob from an offset to its end, in at least one reply. It fails with NOT_FOUND if the blob is not here.
+	Get(*GetRequest, grpc.ServerStreamingServer[GetReply]) error
 	// Has reports for each digest, in order, whether it is stored here.
 	Has(context.Context, *HasRequest) (*HasReply, error)
 	// List returns a page of the blobs on this node's disk.
@@ -133,8 +142,8 @@ type UnimplementedBlobsServer struct{}
 func (UnimplementedBlobsServer) Put(context.Context, *PutRequest) (*PutReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Put not implemented")
 }
-func (UnimplementedBlobsServer) Get(context.Context, *GetRequest) (*GetReply, error) {
-	return nil, status.Error(codes.Unimplemented, "method Get not implemented")
+func (UnimplementedBlobsServer) Get(*GetRequest, grpc.ServerStreamingServer[GetReply]) error {
+	return status.Error(codes.Unimplemented, "method Get not implemented")
 }
 func (UnimplementedBlobsServer) Has(context.Context, *HasRequest) (*HasReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Has not implemented")
@@ -184,23 +193,16 @@ func _Blobs_Put_Handler(srv interface{}, ctx context.Context, dec func(interface
 	return interceptor(ctx, in, info, handler)
 }
 
-func _Blobs_Get_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(GetRequest)
-	if err := dec(in); err != nil {
-		return nil, err
+func _Blobs_Get_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(GetRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
 	}
-	if interceptor == nil {
-		return srv.(BlobsServer).Get(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Blobs_Get_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(BlobsServer).Get(ctx, req.(*GetRequest))
-	}
-	return interceptor(ctx, in, info, handler)
+	return srv.(BlobsServer).Get(m, &grpc.GenericServerStream[GetRequest, GetReply]{ServerStream: stream})
 }
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Blobs_GetServer = grpc.ServerStreamingServer[GetReply]
 
 func _Blobs_Has_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(HasRequest)
@@ -268,10 +270,6 @@ var Blobs_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Blobs_Put_Handler,
 		},
 		{
-			MethodName: "Get",
-			Handler:    _Blobs_Get_Handler,
-		},
-		{
 			MethodName: "Has",
 			Handler:    _Blobs_Has_Handler,
 		},
@@ -284,6 +282,12 @@ var Blobs_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Blobs_Fetch_Handler,
 		},
 	},
-	Streams:  []grpc.StreamDesc{},
+	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "Get",
+			Handler:       _Blobs_Get_Handler,
+			ServerStreams: true,
+		},
+	},
 	Metadata: "cluster/blob/blobpb/blob.proto",
 }

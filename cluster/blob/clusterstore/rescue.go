@@ -41,7 +41,7 @@ func Rescue(ctx context.Context, node cluster.Config, cfg Config, report *cluste
 	}
 	defer func() { _ = end() }() // they only read
 	b := cfg.offline()
-	peers := &transport{conn: conn}
+	peers := &transport{conn: conn, bulk: conn}
 	out.Running = responding(ctx, peers, view, self)
 	asked := append(slices.DeleteFunc(slices.Clone(out.Running), func(id string) bool { return slices.Contains(report.Removed, state.NodeID(id)) }), self)
 	b.Self = self

@@ -2,7 +2,9 @@ package clusterstore
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 
@@ -19,13 +21,16 @@ import (
 
 // transport reaches the blob stores of other nodes over gRPC.
 type transport struct {
-	conn func(ctx context.Context, node state.NodeID) (*grpc.ClientConn, error)
+	// bulk is for the chunks of blobs, and conn for all else.
+	conn, bulk connector
 }
+
+type connector func(ctx context.Context, node state.NodeID) (*grpc.ClientConn, error)
 
 var _ blob.Transport = (*transport)(nil)
 
-func (t *transport) client(ctx context.Context, node string) (blobpb.BlobsClient, error) {
-	conn, err := t.conn(ctx, state.NodeID(node))
+func (connect connector) client(ctx context.Context, node string) (blobpb.BlobsClient, error) {
+	conn, err := connect(ctx, state.NodeID(node))
 	if err != nil {
 		return nil, err
 	}
@@ -34,7 +39,7 @@ func (t *transport) client(ctx context.Context, node string) (blobpb.BlobsClient
 
 // Has implements blob.Transport.
 func (t *transport) Has(ctx context.Context, node string, digests []blob.Digest) ([]bool, error) {
-	c, err := t.client(ctx, node)
+	c, err := t.conn.client(ctx, node)
 	if err != nil {
 		return nil, err
 	}
@@ -49,21 +54,55 @@ func (t *transport) Has(ctx context.Context, node string, digests []blob.Digest)
 }
 
 // Get implements blob.Transport.
-func (t *transport) Get(ctx context.Context, node string, d blob.Digest, offset int64, buf []byte) (n int, size int64, err error) {
-	c, err := t.client(ctx, node)
+func (t *transport) Get(ctx context.Context, node string, d blob.Digest, offset int64) (_ io.ReadCloser, size int64, err error) {
+	c, err := t.bulk.client(ctx, node)
 	if err != nil {
-		return 0, 0, err
+		return nil, 0, err
 	}
-	reply, err := c.Get(ctx, &blobpb.GetRequest{Digest: d[:], Offset: offset, Length: int64(len(buf))})
+	ctx, cancel := context.WithCancel(ctx)
+	replies, err := c.Get(ctx, &blobpb.GetRequest{Digest: d[:], Offset: offset})
+	var first *blobpb.GetReply
+	if err == nil {
+		first, err = replies.Recv()
+	}
 	if err != nil {
-		return 0, 0, errorCodec().FromStatus(err)
+		cancel()
+		return nil, 0, errorCodec().FromStatus(err)
 	}
-	return copy(buf, reply.GetData()), reply.GetSize(), nil
+	return &replyReader{replies: replies, rest: first.GetData(), cancel: cancel}, first.GetSize(), nil
+}
+
+// replyReader reads the data of a Get.
+type replyReader struct {
+	replies blobpb.Blobs_GetClient
+	rest    []byte
+	cancel  context.CancelFunc
+}
+
+func (r *replyReader) Read(p []byte) (int, error) {
+	if len(r.rest) == 0 {
+		reply, err := r.replies.Recv()
+		if errors.Is(err, io.EOF) {
+			return 0, io.EOF
+		}
+		if err != nil {
+			return 0, errorCodec().FromStatus(err)
+		}
+		r.rest = reply.GetData()
+	}
+	n := copy(p, r.rest)
+	r.rest = r.rest[n:]
+	return n, nil
+}
+
+func (r *replyReader) Close() error {
+	r.cancel()
+	return nil
 }
 
 // Put implements blob.Transport.
 func (t *transport) Put(ctx context.Context, node string, chunk blob.Chunk) (next int64, err error) {
-	c, err := t.client(ctx, node)
+	c, err := t.bulk.client(ctx, node)
 	if err != nil {
 		return 0, err
 	}
@@ -76,7 +115,7 @@ func (t *transport) Put(ctx context.Context, node string, chunk blob.Chunk) (nex
 
 // List implements blob.Transport.
 func (t *transport) List(ctx context.Context, node string, shard int) (inv blob.Inventory, err error) {
-	c, err := t.client(ctx, node)
+	c, err := t.conn.client(ctx, node)
 	if err != nil {
 		return inv, err
 	}
@@ -91,7 +130,7 @@ func (t *transport) List(ctx context.Context, node string, shard int) (inv blob.
 
 // Fetch implements blob.Transport.
 func (t *transport) Fetch(ctx context.Context, node string, digests []blob.Digest) (blob.Fetched, error) {
-	c, err := t.client(ctx, node)
+	c, err := t.conn.client(ctx, node)
 	if err != nil {
 		return blob.Fetched{}, err
 	}
@@ -142,17 +181,31 @@ func (s *server) Fetch(ctx context.Context, req *blobpb.HasRequest) (*blobpb.Fet
 	return &blobpb.FetchReply{Tried: int32(done.Tried), Copied: int32(done.Copied), Failure: strings.ToValidUTF8(done.Failure, "?")}, nil
 }
 
+// messageBytes is how much of a blob travels in one message. Each counts as progress, also on a slow link that many share.
+const messageBytes = 128 << 10
+
 // Get implements blobpb.BlobsServer.
-func (s *server) Get(ctx context.Context, req *blobpb.GetRequest) (*blobpb.GetReply, error) {
+func (s *server) Get(req *blobpb.GetRequest, replies blobpb.Blobs_GetServer) error {
 	d, err := digestOf(req.GetDigest())
 	if err != nil {
-		return nil, err
+		return err
 	}
-	data, size, err := s.store.ServeGet(ctx, d, req.GetOffset(), int(req.GetLength()))
+	r, size, err := s.store.ServeGet(replies.Context(), d, req.GetOffset())
 	if err != nil {
-		return nil, errorCodec().ToStatus(err)
+		return errorCodec().ToStatus(err)
 	}
-	return &blobpb.GetReply{Data: data, Size: size}, nil
+	defer r.Close() // read-only
+	buf := make([]byte, min(size, messageBytes))
+	for left := size - req.GetOffset(); ; {
+		n, err := r.Read(buf)
+		if err != nil && !errors.Is(err, io.EOF) {
+			return errorCodec().ToStatus(err)
+		}
+		left -= int64(n)
+		if err := replies.Send(&blobpb.GetReply{Data: buf[:n], Size: size}); err != nil || left <= 0 {
+			return err
+		}
+	}
 }
 
 // Put implements blobpb.BlobsServer.

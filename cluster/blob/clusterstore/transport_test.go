@@ -3,6 +3,7 @@ package clusterstore
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
 	"slices"
 	"testing"
@@ -37,7 +38,8 @@ func connect(t *testing.T) *transport {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
-	return &transport{conn: func(context.Context, state.NodeID) (*grpc.ClientConn, error) { return conn, nil }}
+	same := func(context.Context, state.NodeID) (*grpc.ClientConn, error) { return conn, nil }
+	return &transport{conn: same, bulk: same}
 }
 
 func TestABlobCrossesTheTransport(t *testing.T) {
@@ -52,9 +54,14 @@ func TestABlobCrossesTheTransport(t *testing.T) {
 	if has, err := peer.Has(ctx, "n", []blob.Digest{{}, d}); !slices.Equal(has, []bool{false, true}) {
 		t.Errorf("has: %v, %v", has, err)
 	}
-	buf := make([]byte, 8)
-	if n, size, err := peer.Get(ctx, "n", d, 1, buf); string(buf[:n]) != "bcd" || size != 4 {
-		t.Errorf("get: %q of %d, %v", buf[:n], size, err)
+	for offset := range 5 {
+		r, size, err := peer.Get(ctx, "n", d, int64(offset))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, err := io.ReadAll(r); string(got) != "abcd"[offset:] || size != 4 || errors.Join(err, r.Close()) != nil {
+			t.Errorf("get from %d: %q of %d, %v", offset, got, size, err)
+		}
 	}
 	if list, err := peer.List(ctx, "n", int(d[0])); !slices.Equal(list.Digests, []blob.Digest{d}) {
 		t.Errorf("list: %v, %v", list, err)
@@ -69,7 +76,7 @@ func TestErrorsKeepTheirIdentity(t *testing.T) {
 			t.Errorf("got %v, want %v", err, want)
 		}
 	}
-	if _, _, err := peer.Get(t.Context(), "n", blob.Digest{}, 0, nil); !errors.Is(err, blob.ErrNotFound) {
+	if _, _, err := peer.Get(t.Context(), "n", blob.Digest{}, 0); !errors.Is(err, blob.ErrNotFound) {
 		t.Errorf("get: %v", err)
 	}
 }
