@@ -21,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/covey-bench/grown"
+	"github.com/covey-dev/covey/test/netns"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -226,7 +227,7 @@ func (m *machine) run(cmd *exec.Cmd, input io.Reader) error {
 	var out bytes.Buffer
 	cmd.Stdin = input
 	cmd.Stdout, cmd.Stderr = &out, &out
-	if err := errors.Join(startIn(m.ns, cmd), cmd.Wait()); err != nil {
+	if err := errors.Join(netns.Start(m.ns, cmd), cmd.Wait()); err != nil {
 		return fmt.Errorf("%w: %s", err, &out)
 	}
 	return nil

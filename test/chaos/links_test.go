@@ -2,14 +2,13 @@ package chaos
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"net/netip"
 	"os"
 	"sync"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"github.com/covey-dev/covey/test/netns"
 )
 
 const (
@@ -42,7 +41,7 @@ func (n *network) separate(machines []*machine, l link) {
 	n.t.Cleanup(relays.Wait)
 	devices := map[netip.Addr]*os.File{}
 	for _, m := range machines {
-		device, err := openTUN(m.ns)
+		device, err := netns.TUN(m.ns, "far", false)
 		if err != nil {
 			n.t.Fatalf("make a link for %s: %v", m.name, err)
 		}
@@ -59,25 +58,6 @@ func (n *network) separate(machines []*machine, l link) {
 			n.t.Fatal(err)
 		}
 	}
-}
-
-// openTUN creates the device "far" in a namespace.
-func openTUN(ns *os.File) (device *os.File, err error) {
-	err = away(func() error {
-		request, err := unix.NewIfreq("far")
-		if err := errors.Join(err, enterNamespace(ns)); err != nil {
-			return err
-		}
-		fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
-		if err != nil {
-			return err
-		}
-		request.SetUint16(unix.IFF_TUN | unix.IFF_NO_PI)
-		err = unix.IoctlIfreq(fd, unix.TUNSETIFF, request)
-		device = os.NewFile(uintptr(fd), "far")
-		return err
-	})
-	return device, err
 }
 
 // relay carries one machine's packets until its device is closed.

@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/covey-dev/covey/test/netns"
 )
 
 // machine is one node: a network namespace, a small disk, and a daemon that is
@@ -175,7 +177,7 @@ func (m *machine) launchLocked(flags ...string) error {
 	cmd.Stdout, cmd.Stderr = m.out, m.out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	from, _ := m.out.Seek(0, io.SeekEnd)
-	if err := startIn(m.ns, cmd); err != nil {
+	if err := netns.Start(m.ns, cmd); err != nil {
 		return fmt.Errorf("start %s: %w", m.name, err)
 	}
 	gone := make(chan struct{})

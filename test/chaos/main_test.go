@@ -26,7 +26,6 @@ func TestMain(m *testing.M) {
 			os.Exit(code)
 		}
 	}
-	go spawn()
 	os.Exit(m.Run())
 }
 

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/covey-dev/covey/test/netns"
 )
 
 // network connects the nodes' namespaces and the test through a bridge. nftables rules
@@ -37,7 +39,7 @@ const (
 // newNetwork creates a network in which the test has the given address.
 func newNetwork(t *testing.T, own netip.Addr) *network {
 	t.Helper()
-	home, err := namespace()
+	home, err := netns.Current()
 	if err != nil {
 		t.Fatalf("make a network: %v", err)
 	}
@@ -64,7 +66,7 @@ func newNetwork(t *testing.T, own netip.Addr) *network {
 
 // join creates a namespace attached to the network and returns its descriptor.
 func (n *network) join(name string, addr netip.Addr) (*os.File, error) {
-	ns, err := newNamespace()
+	ns, err := netns.New()
 	if err != nil {
 		return nil, fmt.Errorf("make a network namespace: %w", err)
 	}
@@ -95,7 +97,7 @@ func (n *network) run(ns *os.File, program string, lines ...string) error {
 	cmd := exec.Command(words[0], words[1:]...)
 	var out strings.Builder
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(strings.Join(lines, "\n")+"\n"), &out, &out
-	err := startIn(ns, cmd)
+	err := netns.Start(ns, cmd)
 	if err == nil {
 		err = cmd.Wait()
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/test/netns"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -56,10 +57,8 @@ func newPeer(t *testing.T, n *network, name, addr string) *peer {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = ns.Close() })
-	err = away(func() (err error) {
-		if err = enterNamespace(ns); err == nil {
-			p.conn, err = net.ListenUDP("udp4", net.UDPAddrFromAddrPort(p.addr))
-		}
+	err = netns.Do(ns, func() (err error) {
+		p.conn, err = net.ListenUDP("udp4", net.UDPAddrFromAddrPort(p.addr))
 		return err
 	})
 	if err != nil {
