@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/errdefs"
 )
@@ -34,6 +35,8 @@ type Log interface {
 type Work struct {
 	Queue string
 	Tasks []*Task
+	// Wanted replaces Tasks: another node has room for the lease of Queue that the request has offered.
+	Wanted bool
 }
 
 // Task is one delivery.
@@ -98,9 +101,14 @@ type Policy struct {
 	Ordered, Serial bool
 	// Exclusive gives all messages the longer exclusive leases that jobs need.
 	Exclusive bool
-	// Slots, if set, returns how many of the queue's messages a node may hold. It must be fast.
+	// Place, if set, says which nodes may lease a message of a served queue. It must be fast.
+	Place func(*eventspb.Stored) Placement
+	// Mixed means that Place may name different versions for different messages.
+	Mixed bool
+	// Slots is for engines outside the cluster, which cannot Place. If set, it returns how many of the
+	// queue's messages a node may take from one. It must be fast.
 	Slots func(node string) int
-	// Attempts is how many consecutive leases on a message may expire before it is
+	// Attempts is how many leases on a message may expire before it is
 	// dead-lettered; 0 means 3. Consumers count other failures themselves.
 	Attempts int
 	// Accept selects the records of a subscribed stream that are copied to the queue;
@@ -108,6 +116,15 @@ type Policy struct {
 	Accept func(*eventspb.Message) bool
 	// Retention is how long a stream keeps records that every subscriber has seen.
 	Retention time.Duration
+}
+
+// Placement says where a message may run. Its zero value allows any node.
+type Placement struct {
+	// Version is what the message calls. Messages with the same version have the same Slots.
+	Version state.VersionKey
+	// Slots returns how many of the queue's messages a node may hold now, and 0 if it may not run the version.
+	// It must be fast.
+	Slots func(node string) int
 }
 
 var (

@@ -87,6 +87,8 @@ func HoldsParts(keyspace string) bool {
 
 // The message attributes that Covey interprets. All others are passed through.
 const (
+	// AttrRuns names the version that a message of a durable execution is expected to call, as APP/FUNCTION:NUMBER.
+	AttrRuns = ReservedPrefix + "runs"
 	// AttrType is the kind of event, such as "ObjectCreated:Put" or a CloudEvent's type.
 	AttrType = "type"
 	// AttrSource identifies the event's producer, as a URI reference.

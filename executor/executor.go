@@ -202,8 +202,8 @@ func (e *Executor) close() {
 // other errors are *plugins.FunctionError, plugins.ErrTimeout, *plugins.ExitError if the
 // instance died during the call, plugins.ErrInterrupted if Drain ended an event's call, and ctx's error.
 func (e *Executor) Invoke(ctx context.Context, spec *Spec, req *plugins.Call) (*plugins.Result, error) {
-	if err := e.checkInput(spec, req); err != nil {
-		return nil, err
+	if req.Input != nil && req.Input.File == "" {
+		return e.fetchAndInvoke(ctx, spec, req)
 	}
 	// A slot's instance may have died unnoticed. The call has not started in that case,
 	// so try another slot.

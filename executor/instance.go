@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -89,11 +88,9 @@ type launched struct {
 	written func(sandbox.WrittenQuery) sandbox.Written
 	// listeners is [sandbox.Process.Listeners], or nil.
 	listeners func() []netip.AddrPort
-	// createInput is [sandbox.Process.CreateInput], and takesInputFiles [plugins.Client.TakesInputFiles]. Both may be nil.
-	createInput     func(name string) (*os.File, string, error)
+	// linkInput is [sandbox.Process.LinkInput], and takesInputFiles [plugins.Client.TakesInputFiles]. Both may be nil.
+	linkInput       func(file, name string) (string, func(), error)
 	takesInputFiles func() bool
-	// removeInput is [sandbox.Process.RemoveInput], and is set with createInput.
-	removeInput func(*os.File)
 	// close releases the remaining resources after the process has stopped, and
 	// waits for their output to be logged. It may be nil.
 	close func()

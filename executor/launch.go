@@ -146,8 +146,7 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 		fetch:     sp.fetch,
 		spawn:     sp.spawn,
 
-		createInput:     sp.process.CreateInput,
-		removeInput:     sp.process.RemoveInput,
+		linkInput:       sp.process.LinkInput,
 		takesInputFiles: client.TakesInputFiles,
 		close: func() {
 			in.attached.release()

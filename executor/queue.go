@@ -206,7 +206,10 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 	s.call.Body = nil
 	s.call.Upload = nil
 	s.call.Input = nil
-	s.removeInput()
+	if s.unlinkInput != nil {
+		s.unlinkInput()
+		s.unlinkInput = nil
+	}
 	s.end(now)
 	p.mu.Lock()
 	p.core.Finish(now, s.Slot, took)

@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"strings"
@@ -43,30 +44,57 @@ func startRental(t *testing.T, drainTimeout time.Duration) *rental {
 // submit deploys a function to a pool, and calls it asynchronously. A failed attempt would delay the next one for good.
 func (r *rental) submit(name, pool string, job bool, attempts uint32, in program.Input) (id string) {
 	r.t.Helper()
-	const long = uint64(10 * time.Minute / time.Millisecond)
-	spec := wire.FunctionSpec{Job: job, TimeoutMS: long, NodeSelector: map[string]string{"pool": pool}}
+	spec := wire.FunctionSpec{Job: job, NodeSelector: map[string]string{"pool": pool}}
 	if job {
 		spec.StopTimeoutMS = uint64(time.Minute.Milliseconds())
 	}
+	r.deploy(name, spec, attempts)
+	return r.call(order(name, in))
+}
+
+// submitByKey is like submit, for a function with affinity and a key that leads to a node.
+func (r *rental) submitByKey(name string, home *nodetest.Node, attempts uint32, in program.Input) (id string) {
+	r.t.Helper()
+	r.deploy(name, wire.FunctionSpec{Affinity: "key"}, attempts)
+	call := order(name, program.Input{Op: program.OpHash})
+	testenv.Until(r.t, "a key leads to the node", func() bool {
+		call.Key = rand.Text()
+		reply, err := r.cl.Invoke(r.t.Context(), call)
+		return err == nil && reply.Node == string(home.Cluster().ID())
+	})
+	call.Body = order(name, in).Body
+	return r.call(call)
+}
+
+func (r *rental) deploy(name string, spec wire.FunctionSpec, attempts uint32) {
+	r.t.Helper()
+	const long = uint64(10 * time.Minute / time.Millisecond)
+	spec.TimeoutMS = long
 	nodetest.Deploy(r.t, r.cl, name, functions+"/conformance", spec)
 	trigger := wire.TriggerSpec{Function: name, Async: true, Attempts: attempts, MinBackoffMS: long, MaxBackoffMS: long}
 	if _, err := r.cl.PutTrigger(r.t.Context(), "default", name, trigger, 0); err != nil {
 		r.t.Fatal(err)
 	}
-	id, err := r.cl.InvokeAsync(r.t.Context(), order(name, in), client.AsyncOptions{})
+}
+
+func (r *rental) call(call *client.Call) (id string) {
+	r.t.Helper()
+	id, err := r.cl.InvokeAsync(r.t.Context(), call, client.AsyncOptions{})
 	if err != nil {
 		r.t.Fatal(err)
 	}
 	return id
 }
 
-// awaitCalls waits until that many calls have reached their handlers on a node.
-func awaitCalls(t *testing.T, n *nodetest.Node, want int) {
+// awaitCalls waits until that many calls have reached their handlers on a node, and any others.
+func awaitCalls(t *testing.T, n *nodetest.Node, want int, others ...*nodetest.Node) {
 	t.Helper()
 	testenv.Until(t, "the calls have begun", func() bool {
 		busy := 0
-		for _, in := range n.Executor().Instances() {
-			busy += in.InFlight
+		for _, n := range append(others, n) {
+			for _, in := range n.Executor().Instances() {
+				busy += in.InFlight
+			}
 		}
 		return busy == want
 	})
@@ -113,6 +141,7 @@ func TestPlannedStopCostsNoAttempt(t *testing.T) {
 		leases, runsOn string
 	}{
 		{name: "a job on an ephemeral node", add: (*nodetest.Cluster).AddEphemeral, job: true, leases: "worker", runsOn: "worker"},
+		{name: "a call on an ephemeral node", add: (*nodetest.Cluster).AddEphemeral, leases: "worker", runsOn: "worker"},
 		{name: "a call that was forwarded to the node", add: (*nodetest.Cluster).Add, leases: "server", runsOn: "worker"},
 		{name: "a call that the node has forwarded", add: (*nodetest.Cluster).AddEphemeral, leases: "worker", runsOn: "server"},
 	} {
@@ -125,8 +154,13 @@ func TestPlannedStopCostsNoAttempt(t *testing.T) {
 					n.StopLeasing()
 				}
 			}
-			again := r.submit("again", tc.runsOn, tc.job, 2, program.Input{Op: program.OpWait})
-			once := r.submit("once", tc.runsOn, tc.job, 1, program.Input{Op: program.OpWait})
+			submit := func(name string, attempts uint32) string {
+				if tc.leases != tc.runsOn {
+					return r.submitByKey(name, nodes[tc.runsOn], attempts, program.Input{Op: program.OpWait})
+				}
+				return r.submit(name, tc.runsOn, tc.job, attempts, program.Input{Op: program.OpWait})
+			}
+			again, once := submit("again", 2), submit("once", 1)
 			awaitCalls(t, nodes[tc.runsOn], 2)
 
 			nodes["worker"].Stop()
@@ -137,7 +171,7 @@ func TestPlannedStopCostsNoAttempt(t *testing.T) {
 			}
 			nodes["worker"] = r.AddEphemeral()
 			r.awaitStatus(again, wire.InvocationRunning, 1, "")
-			awaitCalls(t, nodes[tc.runsOn], 1)
+			awaitCalls(t, nodes["worker"], 1, r.server)
 		})
 	}
 }

@@ -51,6 +51,10 @@ type Call struct {
 	Caller string
 	// Queue is the queue that delivered the event. It is empty for a synchronous call.
 	Queue string
+	// Leased means that the broker has chosen this node for the event, so only affinity forwards it.
+	Leased bool
+	// Draw replaces a missing Key in choosing the version of a weighted alias, so that the broker can foresee it.
+	Draw string
 	// Backlog marks a nested call that an event has led to. It comes after clients' calls, and waits
 	// within its deadline instead of being refused.
 	Backlog bool

@@ -19,6 +19,9 @@ var (
 	// ErrInterrupted means that a node has ended the call of an event because it is stopping. The
 	// call may have begun, but is not to blame. A function cannot cause this error.
 	ErrInterrupted = errors.New("its node was stopped while it ran")
+	// ErrLinkBroken means that the link to another node failed during the call, perhaps because that node is gone.
+	// The outcome is unknown unless the error also wraps ErrNotStarted.
+	ErrLinkBroken = errors.New("link to the node broke")
 	// ErrTooDeep means that the call exceeds MaxDepth, most likely because of a loop.
 	ErrTooDeep = errors.New("invocation depth limit reached")
 	// ErrJob means that the function is a job, and the call was synchronous.
@@ -37,6 +40,8 @@ type BusyError struct {
 	RetryAfter time.Duration
 	// Absent means that the function has a node selector, and that none of its nodes is up.
 	Absent bool
+	// Elsewhere means that only this node has refused an event, which should go back to its queue for another.
+	Elsewhere bool
 }
 
 func (e *BusyError) Error() string {

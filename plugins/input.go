@@ -6,6 +6,8 @@ import "crypto/sha256"
 type Input struct {
 	// Pieces make up the payload, in order.
 	Pieces []Piece
+	// File is the path of a copy that this node has fetched for the call, or "".
+	File string
 }
 
 // Piece is a blob.

@@ -11,7 +11,7 @@ func TestVersionsForgetRemovedNodes(t *testing.T) {
 	s.Done(d, Outcome{Health: Failed}, start)
 	s.SetWarm(nodeID(3), v.Hash, true)
 	s.SetNodes(members(3))
-	if f := s.function(v.Hash); len(f.estimates)+len(f.warm)+len(f.outliers.nodes) > 0 {
-		t.Errorf("estimates %v, warm nodes %v, outliers %v", f.estimates, f.warm, f.outliers.nodes)
+	if f := s.function(v.Hash); len(f.estimates)+len(f.warm)+f.outliers.Ejections() > 0 {
+		t.Errorf("estimates %v, warm nodes %v, outliers %v", f.estimates, f.warm, f.outliers)
 	}
 }

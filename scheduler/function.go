@@ -9,6 +9,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/capacity"
+	"github.com/covey-dev/covey/internal/outlier"
 )
 
 const (
@@ -54,7 +55,9 @@ type function struct {
 	// previous is the node that got the latest forwarded call.
 	previous int32
 
-	outliers outliers
+	// outliers knows nodes by their index. unprobed counts the calls since the last ejection or probe.
+	outliers outlier.Detector[int32]
+	unprobed int
 
 	random uint64
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/capacity"
+	"github.com/covey-dev/covey/internal/outlier"
 )
 
 // caller makes one call after another through node 0, which has a free warm instance.
@@ -42,7 +43,7 @@ func (c *caller) call(n int, fails func(state.NodeID) bool) (failed int, got map
 	return failed, got
 }
 
-func (c *caller) ejected() int { return c.s.function(c.query.Version.Hash).outliers.ejected }
+func (c *caller) ejected() int { return c.s.function(c.query.Version.Hash).outliers.Ejections() }
 
 // on returns a function that fails calls on the given nodes.
 func on(nodes ...int) func(state.NodeID) bool {
@@ -54,7 +55,7 @@ func on(nodes ...int) func(state.NodeID) bool {
 func TestFailingNodeGetsOnlyProbesUntilItRecovers(t *testing.T) {
 	c := newCaller(t, 3)
 	c.call(100, on())
-	if failed, _ := c.call(50, on(0)); failed != minStreak || len(c.s.Outliers(c.query.Now)) != 0 {
+	if failed, _ := c.call(50, on(0)); failed != outlier.MinStreak || len(c.s.Outliers(c.query.Now)) != 0 {
 		t.Errorf("%d calls failed, and %v is listed before a probe", failed, c.s.Outliers(c.query.Now))
 	}
 	// Probes follow after 1, 3, 7, 15, 31, 61 and 91 s.
@@ -73,7 +74,7 @@ func TestFailingNodeGetsOnlyProbesUntilItRecovers(t *testing.T) {
 	if _, got := c.call(10, on()); got[nodeID(0)] != 10 || !slices.Equal(c.s.Outliers(c.query.Now), want) {
 		t.Errorf("after the recovery, calls went to %v and the outliers are %v", got, c.s.Outliers(c.query.Now))
 	}
-	if got := c.s.Outliers(c.query.Now.Add(outlierFor)); len(got) != 0 {
+	if got := c.s.Outliers(c.query.Now.Add(outlier.ListedFor)); len(got) != 0 {
 		t.Errorf("%v is listed forever", got)
 	}
 }
@@ -81,7 +82,7 @@ func TestFailingNodeGetsOnlyProbesUntilItRecovers(t *testing.T) {
 func TestRareCallsAreNotAllProbes(t *testing.T) {
 	c := newCaller(t, 3)
 	c.every = time.Minute
-	if failed, _ := c.call(10*probeEvery, on(0)); failed > minStreak+10 {
+	if failed, _ := c.call(10*probeEvery, on(0)); failed > outlier.MinStreak+10 {
 		t.Errorf("%d of %d calls failed", failed, 10*probeEvery)
 	}
 }
@@ -99,7 +100,7 @@ func TestFunctionThatFailsEverywhereEjectsNoNode(t *testing.T) {
 	}
 	// The outage must not pass for the usual failure rate.
 	c.call(100, on())
-	if failed, _ := c.call(50, on(0)); failed != minStreak {
+	if failed, _ := c.call(50, on(0)); failed != outlier.MinStreak {
 		t.Errorf("%d calls failed on one node after the outage", failed)
 	}
 }
@@ -132,7 +133,7 @@ func TestOnlyAProbeRestoresANode(t *testing.T) {
 	c := newCaller(t, 3)
 	earlier := mustPlace(t, c.s, c.query)
 	c.s.Sent(earlier)
-	c.call(minStreak, on(0))
+	c.call(outlier.MinStreak, on(0))
 	c.s.Done(earlier, Outcome{Health: Succeeded}, c.query.Now)
 	if c.ejected() != 1 {
 		t.Error("a call from before the ejection restored the node")
@@ -141,7 +142,7 @@ func TestOnlyAProbeRestoresANode(t *testing.T) {
 
 func TestShunnedNodesAreALastResort(t *testing.T) {
 	c := newCaller(t, 3)
-	c.call(minStreak, on(0))
+	c.call(outlier.MinStreak, on(0))
 	q := c.query
 	q.Avoid = nodeID(1)
 	for _, want := range []int{2, 1, 0} {

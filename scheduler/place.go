@@ -68,9 +68,9 @@ const (
 	// ReasonWait means that no node had enough memory, so the call waits here. The
 	// invocation path sets it; Place never returns it.
 	ReasonWait
-	// ReasonJob means that the call is a job, which runs on the node that leased it. The
+	// ReasonLeased means that the call is an event or a job, which runs on the node that leased it. The
 	// invocation path sets it too.
-	ReasonJob
+	ReasonLeased
 	// ReasonProbe means that the call tests whether an ejected node has recovered.
 	ReasonProbe
 	// ReasonSession means that the client named an instance on the node.
@@ -83,7 +83,7 @@ const (
 
 // String returns the reason as one word.
 func (r Reason) String() string {
-	names := [reasonEnd]string{"unknown", "warm", "soonest", "start", "kept", "last-hop", "only", "key", "wait", "job", "probe", "session", "stopping"}
+	names := [reasonEnd]string{"unknown", "warm", "soonest", "start", "kept", "last-hop", "only", "key", "wait", "leased", "probe", "session", "stopping"}
 	if r >= reasonEnd {
 		return fmt.Sprintf("reason(%d)", uint8(r))
 	}
@@ -145,7 +145,7 @@ func (s *Scheduler) Place(q *Query) (Decision, error) {
 	}
 	var d Decision
 	var err error
-	if f.outliers.ejected > 0 || q.Avoid != "" {
+	if f.outliers.Ejections() > 0 || q.Avoid != "" {
 		d, err = p.decideAround()
 	} else {
 		d, err = p.decide()

@@ -111,7 +111,7 @@ func (s *Scheduler) Done(d Decision, out Outcome, now time.Time) {
 	}
 	switch out.Health {
 	case Succeeded:
-		f.outliers.succeeded(&d, at)
+		f.outliers.Succeeded(d.index, d.probe, at)
 	case Failed:
 		f.failedLocked(&d, at)
 	case Inconclusive:
@@ -188,7 +188,7 @@ func (s *Scheduler) forgetNode(index int32) {
 		for _, f := range sh.functions {
 			f.mu.Lock()
 			f.setWarmLocked(index, false)
-			f.outliers.forget(index)
+			f.outliers.Forget(index)
 			if e := f.estimates[index]; e != nil && e.sent == 0 {
 				delete(f.estimates, index)
 			}

@@ -70,7 +70,7 @@ func (p *placement) bestWarm(here bool) (best option) {
 	}
 	if warm := p.f.warm; len(warm) > 0 {
 		first := p.f.pickLocked(len(warm))
-		for i := range min(len(warm), choices+len(p.q.Overloaded)+len(p.q.Exclude)+p.f.outliers.ejected) {
+		for i := range min(len(warm), choices+len(p.q.Overloaded)+len(p.q.Exclude)+p.f.outliers.Ejections()) {
 			if index := warm[(first+i)%len(warm)]; p.canForward(index) {
 				p.compare(&best, index)
 			}

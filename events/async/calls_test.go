@@ -338,3 +338,9 @@ func TestCallThatRunsOnceNeverRunsLater(t *testing.T) {
 		}
 	})
 }
+
+func (*fixture) Room(*plugins.Call) func() int { return func() int { return 1000 } }
+
+func (*fixture) Fetch(_ context.Context, req *plugins.Call) (*plugins.Input, func(), error) {
+	return req.Input, func() {}, nil
+}

@@ -100,17 +100,17 @@ func (c *Calls) statusOf(app string, m *eventspb.Stored) (*Status, bool) {
 		return nil, false
 	}
 	s := &Status{ID: dispatch.CallID(m.GetQueue(), m.GetMessage().GetId()), stored: m, Result: dispatch.Result{
-		Function: rule.Function, Job: rule.Job, Status: StatusWaiting, Attempts: m.GetAttempt() - 1,
+		Function: rule.Function, Job: rule.Job, Status: StatusWaiting, Attempts: m.GetAttempt() - m.GetLost() - 1, LostNodes: m.GetLost(),
 		Accepted: time.UnixMilli(m.GetMessage().GetTimeUnixMs()).UTC(), Reason: m.GetReason(),
 	}}
 	switch m.GetState() {
 	case eventspb.State_STATE_LEASED:
 		s.Status = StatusRunning
 		s.Node = m.GetNode()
-		s.Attempts = m.GetAttempt()
+		s.Attempts++
 	case eventspb.State_STATE_DEAD:
 		s.Status = dispatch.StatusFailed
-		s.Attempts = m.GetAttempt()
+		s.Attempts++
 	case eventspb.State_STATE_DELAYED:
 		s.Next = time.UnixMilli(m.GetNotBeforeUnixMs()).UTC()
 	}

@@ -88,6 +88,7 @@ func (l *leaseManager) settled(s *eventspb.Settle) {
 	case c != nil && fence != 0 && fence < c.fence: // the holder of an earlier grant has settled it
 		c.overtaken = true
 	case c != nil:
+		l.observe(c, s)
 		l.drop(c)
 	default:
 		q.forget(seq)

@@ -39,6 +39,8 @@ type Config struct {
 	// Policy returns the policy for a queue or stream. The leader calls it frequently,
 	// so it must not block.
 	Policy func(name string) events.Policy
+	// Fleet, if set, lets the leader prefer the nodes that are warm, or have a message's payload.
+	Fleet Fleet
 	// RefreshPolicies, if set, returns nil once Policy reflects every change that was acknowledged
 	// before the call. The leader trims no stream while it fails.
 	RefreshPolicies func(ctx context.Context) error
@@ -305,7 +307,7 @@ func (b *Broker) lead(ctx context.Context) {
 		return
 	}
 	l := newLeader(leaderConfig{
-		policy: b.cfg.Policy, account: b.account, wall: b.cfg.Clock, dates: b.cfg.Dates, clock: b.clock.observe(b.store.ClockMs()),
+		policy: b.cfg.Policy, fleet: b.cfg.Fleet, account: b.account, wall: b.cfg.Clock, dates: b.cfg.Dates, clock: b.clock.observe(b.store.ClockMs()),
 		log: b.log, counters: b.counters, term: term, skip: skip, deleted: b.cfg.Deleted, refreshPolicies: b.cfg.RefreshPolicies,
 		almostFull: func() bool { return b.group.Storage().AlmostFull() },
 		journal:    filepath.Join(b.cfg.Group.Dir, journalFile),

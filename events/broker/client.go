@@ -167,6 +167,13 @@ func (c *Client) Extend(ctx context.Context, lease *eventspb.Lease, timeout time
 	return nil
 }
 
+// Vacate tells the leader that the calls of some leases have ended, so that this node may lease others while it
+// stores their outcomes. The leases stay valid. After an error, the next leases only come later.
+func (c *Client) Vacate(ctx context.Context, leases ...*eventspb.Lease) error {
+	_, err := ask(ctx, c, "vacate leases", eventspb.EventsClient.Renew, &eventspb.RenewRequest{Vacated: leases})
+	return err
+}
+
 func (c *Client) renew(ctx context.Context, req *eventspb.RenewRequest) (res *eventspb.RenewResponse, err error) {
 	err = c.finder.call(ctx, func(ctx context.Context, leader eventspb.EventsClient) (err error) {
 		res, err = leader.Renew(ctx, req)

@@ -54,7 +54,6 @@ func poisonIsDeadLettered(b *fixture) {
 	lose()
 	b.settle(eventspb.Verdict_VERDICT_RETRY, b.take(q, 1)...) // an ordinary failure, not a lost lease
 	lose()
-	lose()
 	b.eventually(func() string {
 		if n := b.info(q).GetDead(); n != 1 {
 			return fmt.Sprintf("there are %d dead letters, want 1", n)

@@ -18,6 +18,11 @@
 // earlier than on the leader. A new leader waits out those that may be unreported before it
 // delivers the older messages that need one. See docs/adr/0052-ordered-leases.md.
 //
+// # Placement
+//
+// A message runs on the node that leases it, so the leader places it: choose picks one of the nodes
+// that ask and may run it. See docs/adr/0121-the-lease-is-the-placement.md.
+//
 // # Policies
 //
 // The broker knows nothing about functions or triggers. An injected function supplies

@@ -18,8 +18,6 @@ const (
 	orderedLease, jobLease = orderedHold + events.StopTime, jobHold + 10*time.Second
 	// confirmEvery is how often a leader that grants exclusive leases checks that it still leads.
 	confirmEvery = time.Second
-	// slotsRetry is how often the leader asks Policy.Slots again after it has refused a node.
-	slotsRetry = time.Second
 )
 
 // exclusiveTimes returns how long an exclusive lease lasts on its holder and on the leader.
@@ -120,11 +118,6 @@ func (l *leaseManager) endQuarantine(now time.Time) {
 			}
 		}
 	}
-}
-
-// hasSlot reports whether the queue's policy lets a node take another message.
-func (q *queueState) hasSlot(node string) bool {
-	return q.policy.Slots == nil || q.held[node] < q.policy.Slots(node)
 }
 
 // countHeld adds n to the leases of a node.

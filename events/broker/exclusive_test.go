@@ -66,7 +66,8 @@ func TestExclusiveLeaseLastsAndOccupiesASlot(t *testing.T) {
 		var slots atomic.Int32
 		slots.Store(1)
 		broker := eventstest.New(t, func(string) events.Policy {
-			return events.Policy{Serve: true, Exclusive: true, Slots: func(string) int { return int(slots.Load()) }}
+			placement := events.Placement{Slots: func(string) int { return int(slots.Load()) }}
+			return events.Policy{Serve: true, Exclusive: true, Place: func(*eventspb.Stored) events.Placement { return placement }}
 		})
 		synctest.Wait() // or the leader takes the messages for inherited ones
 		if _, err := broker.Append(t.Context(), jobMessage("a"), jobMessage("b")); err != nil {

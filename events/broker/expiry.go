@@ -2,6 +2,7 @@ package broker
 
 import (
 	"container/heap"
+	"math/rand/v2"
 	"time"
 
 	"github.com/covey-dev/covey/events"
@@ -15,9 +16,12 @@ const (
 	// namedLease is the lease duration for consumers that name a queue and do not
 	// renew.
 	namedLease = 30 * time.Second
-	// lostAttempts is the default number of consecutive lost leases before a message is
+	// lostAttempts is the default number of lost leases before a message is
 	// dead-lettered.
 	lostAttempts = 3
+	// suspectDelay is the longest delay of a message that has lost three nodes. One that crashes its nodes would
+	// otherwise return together with its healthy neighbors each time, and take them to the dead letters.
+	suspectDelay = 10 * time.Second
 )
 
 // messageLease marks a message as undeliverable because it is leased or the leader is
@@ -26,7 +30,7 @@ type messageLease struct {
 	queue   *queueState
 	seq     uint64
 	attempt uint32
-	lost    uint32 // consecutive leases lost before this one
+	lost    uint32 // leases lost before this one
 	key     string
 	node    string
 	until   time.Time
@@ -42,6 +46,13 @@ type messageLease struct {
 	cancelled bool
 	// settling means that the leader has proposed a settlement.
 	settling bool
+	// vacated means that the call has ended, and that the holder is storing its outcome.
+	vacated bool
+	// placement and runner are set for the first lease of a batch that this leader has placed. telling means that
+	// its failure counts against its node, and probe that the node was ejected.
+	placement      events.Placement
+	runner         *laneNode
+	telling, probe bool
 }
 
 func (c *messageLease) pb() *eventspb.Lease {
@@ -100,7 +111,12 @@ func (l *leaseManager) drop(c *messageLease) {
 		return
 	}
 	delete(c.queue.leases, c.seq)
-	c.queue.countHeld(c.node, -1)
+	if !c.vacated {
+		c.queue.countHeld(c.node, -1)
+	}
+	if c.runner != nil {
+		c.runner.leases--
+	}
 	if c.index >= 0 {
 		heap.Remove(&l.expiries, c.index)
 	}
@@ -127,6 +143,7 @@ func (l *leaseManager) duration(policy events.Policy, asked time.Duration, serve
 // adopted unless the message has been leased again.
 func (l *leaseManager) renew(node string, req *eventspb.RenewRequest) *eventspb.RenewResponse {
 	l.abandon(req.GetAbandoned())
+	l.vacate(node, req.GetVacated())
 	res := &eventspb.RenewResponse{}
 	for _, pb := range req.GetLeases() {
 		c := l.queue(pb.GetQueue()).leases[pb.GetSeq()]
@@ -143,8 +160,10 @@ func (l *leaseManager) renew(node string, req *eventspb.RenewRequest) *eventspb.
 		c.until = l.now().Add(l.duration(c.queue.policy, time.Duration(req.GetLeaseMs())*time.Millisecond, c.queue.policy.Serve))
 		if c.exclusive {
 			_, length := exclusiveTimes(c.job)
-			c.queue.countHeld(c.node, -1)
-			c.queue.countHeld(node, 1)
+			if !c.vacated {
+				c.queue.countHeld(c.node, -1)
+				c.queue.countHeld(node, 1)
+			}
 			c.node = node // a lease from the journal has no node yet
 			c.until = l.now().Add(length)
 		}
@@ -216,6 +235,8 @@ func (l *leaseManager) settleLost(c *messageLease) {
 		s.Verdict = eventspb.Verdict_VERDICT_DONE
 	case int(c.lost)+1 >= attempts:
 		s.Verdict = eventspb.Verdict_VERDICT_DEAD
+	case c.lost >= 2 && c.queue.policy.Serve:
+		s.DelayMs = rand.Int64N(suspectDelay.Milliseconds())
 	}
 	l.finish(c, s)
 }

@@ -25,8 +25,9 @@ type leaseRequest struct {
 	// remaining and batches are how many more messages and batches the request accepts.
 	remaining, batches int
 	lease, wait        time.Duration
-	hold               map[string]int32 // see eventspb.LeaseRequest
+	hold, ahead        map[string]int32 // see eventspb.LeaseRequest
 	defaultHold        int32
+	offers             []*eventspb.Lease
 	fenced             time.Time // when it was granted exclusive leases, or zero
 	got                []*eventspb.Batch
 	bytes              int
@@ -37,7 +38,7 @@ func newLeaseRequest(node string, req *eventspb.LeaseRequest) *leaseRequest {
 	a := &leaseRequest{
 		id: req.GetId(), wait: min(time.Duration(req.GetWaitMs())*time.Millisecond, events.MaxWait),
 		node: node, queue: req.GetQueue(), remaining: max(int(req.GetMax()), 1), batches: int(req.GetBatches()),
-		hold: req.GetHold(), defaultHold: req.GetDefaultHold(),
+		hold: req.GetHold(), ahead: req.GetAhead(), offers: req.GetOffers(), defaultHold: req.GetDefaultHold(),
 		lease: time.Duration(req.GetLeaseMs()) * time.Millisecond, reply: make(chan []*eventspb.Batch, 1),
 	}
 	if a.batches <= 0 {
@@ -69,6 +70,8 @@ func (l *leaseManager) lease(ctx context.Context, a *leaseRequest) ([]*eventspb.
 		l.requests = slices.DeleteFunc(l.requests, func(b *leaseRequest) bool { return a == b })
 		if ctx.Err() != nil {
 			l.takeBack(a)
+		} else if a.queue == "" {
+			l.seen[a.node] = l.now() // its next request is about to arrive
 		}
 		close(left)
 	})
@@ -107,24 +110,22 @@ func (l *leaseManager) release(c *messageLease) {
 	l.recheck(c)
 }
 
-// serve grants batches round-robin, which spreads even a few messages across all
-// waiting nodes. It reports whether a scan used up its budget, so that serve must run again.
+// serve grants what the waiting requests can take. It reports whether it must run again at once.
 func (l *leaseManager) serve(now time.Time) (early bool) {
-	l.refusedNode = false
-	for given := true; given; {
-		given = false
-		for _, a := range l.requests {
-			if a.remaining <= 0 || a.batches <= 0 || a.bytes >= grantBytes {
-				continue
-			}
-			b, more := l.nextBatch(a, now)
-			early = early || more
-			if b != nil {
-				a.got = append(a.got, b)
-				a.batches--
-				given = true
-			}
+	l.placeIn = never
+	clear(l.askers)
+	shadowed := false
+	for _, a := range l.requests {
+		if a.queue == "" {
+			shadowed = shadowed || l.askers[a.node] != nil
+			l.askers[a.node] = a // the node has probably given up on an earlier one
+			l.seen[a.node] = now
 		}
+	}
+	early = l.serveNamed(now)
+	early = l.serveAny(now) || early
+	for _, a := range l.askers {
+		l.answerOffers(a, now)
 	}
 	l.report(l.journal.write(l.inFlight)) // before a delivery can crash this process
 	l.requests = slices.DeleteFunc(l.requests, func(a *leaseRequest) bool {
@@ -132,93 +133,144 @@ func (l *leaseManager) serve(now time.Time) (early bool) {
 			return false
 		}
 		a.reply <- a.got
+		early = early || shadowed
 		return true
 	})
 	return early && len(l.requests) > 0
 }
 
-// nextBatch returns a request's next batch, from the queue that it names or else from
-// the queue that has used the least processing time.
-func (l *leaseManager) nextBatch(a *leaseRequest, now time.Time) (b *eventspb.Batch, early bool) {
-	if a.queue != "" {
-		return l.batch(l.queue(a.queue), a, now)
+// serveNamed grants batches to the requests that name their queue, round-robin.
+func (l *leaseManager) serveNamed(now time.Time) (early bool) {
+	for given := true; given; {
+		given = false
+		for _, a := range l.requests {
+			if a.queue == "" || !a.open() {
+				continue
+			}
+			q := l.queue(a.queue)
+			n := min(a.remaining, q.room())
+			if n <= 0 {
+				continue
+			}
+			early = l.fill(q, n, now) || early
+			if len(q.ready) > 0 {
+				l.grantBatch(q, 0, a, n, now)
+				given = true
+			}
+		}
 	}
-	for {
+	return early
+}
+
+// serveAny grants batches of served queues, each from the queue that has used the least processing time.
+func (l *leaseManager) serveAny(now time.Time) (early bool) {
+	var waiting []*queueState // they have messages, but no node for them
+	for len(l.askers) > 0 {
 		name, ok := l.shares.Least(maps.Keys(l.active), now)
 		if !ok {
-			return nil, early
+			break
 		}
 		q := l.active[name]
-		if noSlot := !q.hasSlot(a.node); noSlot || !a.wants(q) { // the queue stays active for other nodes
-			mayHaveMessages := q.more || len(q.ready)+len(q.revisit) > 0
-			l.refusedNode = l.refusedNode || noSlot && mayHaveMessages
-			delete(l.active, name)
-			defer l.activate(q)
+		granted, more := l.offer(q, now)
+		if granted {
 			continue
 		}
-		b, more := l.batch(q, a, now)
-		if b != nil {
-			return b, early
-		}
-		// Any change that makes the queue deliverable reactivates it.
-		delete(l.active, name)
-		if more {
-			early = true
-			defer l.activate(q)
+		early = early || more
+		delete(l.active, name) // any change that makes the queue deliverable reactivates it
+		if q.room() > 0 && q.mayHaveMessages() {
+			waiting = append(waiting, q)
 		}
 	}
+	for _, q := range waiting {
+		l.activate(q)
+	}
+	return early
 }
 
-// wants reports whether the request's node could soon start another batch of q.
-func (a *leaseRequest) wants(q *queueState) bool {
-	hold := int(cmp.Or(a.hold[q.name], a.defaultHold))
-	return hold == 0 || q.held[a.node] < hold*max(q.policy.Batch, 1)
-}
-
-// batch leases a batch from q, if it has deliverable messages.
-func (l *leaseManager) batch(q *queueState, a *leaseRequest, now time.Time) (b *eventspb.Batch, early bool) {
-	n := a.remaining
-	if a.queue == "" {
-		n = min(n, max(q.policy.Batch, 1))
-	}
-	if q.policy.MaxInFlight > 0 {
-		n = min(n, q.policy.MaxInFlight-len(q.leases))
-	}
-	unserved := a.queue == "" && !q.policy.Serve
-	if n <= 0 || q.paused > 0 || unserved {
-		return nil, false
+// offer grants one batch of a served queue, if a node suits one of its messages.
+func (l *leaseManager) offer(q *queueState, now time.Time) (granted, early bool) {
+	n := min(max(q.policy.Batch, 1), q.room())
+	if n <= 0 || !q.policy.Serve || !l.anyDemand(q) {
+		return false, false
 	}
 	early = l.fill(q, n, now)
+	i, a := l.match(q, now)
+	if a == nil && len(q.ready) > 0 {
+		var found bool
+		if found, early = l.widen(q, now); found {
+			i, a = l.match(q, now)
+		}
+	}
+	if a == nil {
+		if len(q.ready) == 0 {
+			q.since = time.Time{}
+		}
+		return false, early
+	}
+	return l.grantBatch(q, i, a, min(n, a.remaining), now), early
+}
+
+func (l *leaseManager) anyDemand(q *queueState) bool {
+	for _, a := range l.askers {
+		if a.demand(q) != none {
+			return true
+		}
+	}
+	return false
+}
+
+// open reports whether the request accepts another batch.
+func (a *leaseRequest) open() bool { return a.remaining > 0 && a.batches > 0 && a.bytes < grantBytes }
+
+// demand returns whether the request's node wants another batch of q. a may be nil.
+func (a *leaseRequest) demand(q *queueState) demand {
+	if a == nil || !a.open() {
+		return none
+	}
+	hold := int(a.hold[q.name])
+	room := hold - int(a.ahead[q.name])
+	if hold == 0 {
+		hold = int(a.defaultHold)
+		room = 1
+	}
+	size := max(q.policy.Batch, 1)
+	switch held := q.held[a.node]; {
+	case hold == 0, held < min(room, hold)*size:
+		return atOnce
+	case held < hold*size:
+		return ahead
+	}
+	return none
+}
+
+// grantBatch leases up to n messages to a request, beginning with the ready one at index first. It
+// returns false if the batch should wait for more messages.
+func (l *leaseManager) grantBatch(q *queueState, first int, a *leaseRequest, n int, now time.Time) bool {
+	served := a.queue == ""
+	head := q.ready[first]
+	// Retries are delivered alone. Otherwise a poison message would keep failing
+	// its whole batch until all of it was dead-lettered.
+	alone := func(r *readyMessage) bool { return served && r.GetAttempt() > 1 }
 	var followers []follower
-	if a.queue == "" {
+	if alone(head) {
+		n = 1
+	} else if served {
 		followers = l.followers(q, n-len(q.ready))
 		if l.shouldWait(q, n-len(followers), now) {
-			return nil, early
+			return false
 		}
 	}
-	if len(q.ready) == 0 {
-		return nil, early
-	}
-	b = &eventspb.Batch{Queue: q.name}
+	b := &eventspb.Batch{Queue: q.name}
 	open := map[string]bool{} // keys whose next message may join the batch
-	for len(q.ready) > 0 && len(b.GetDeliveries()) < n {
-		if a.bytes >= grantBytes && len(b.GetDeliveries()) > 0 {
-			break // the response is full
+	for i := first; i < len(q.ready) && len(b.GetDeliveries()) < n && a.bytes < grantBytes; {
+		r := q.ready[i]
+		if r != head && (alone(r) || served && r.Version != head.Version) {
+			i++
+			continue
 		}
-		s := q.ready[0]
-		// Retries are delivered alone. Otherwise a poison message would keep failing
-		// its whole batch until all of it was dead-lettered.
-		alone := a.queue == "" && s.GetAttempt() > 1
-		if alone && len(b.GetDeliveries()) > 0 {
-			break
-		}
-		q.ready = q.ready[1:]
-		q.bytes -= proto.Size(s.GetMessage())
-		b.Deliveries = append(b.Deliveries, l.grant(q, s, a, now))
-		if alone {
-			break
-		}
-		open[s.GetMessage().GetKey()] = true
+		q.removeReady(i)
+		b.Deliveries = append(b.Deliveries, l.grant(q, r.Stored, a, now))
+		open[r.GetMessage().GetKey()] = true
 	}
 	for _, f := range followers {
 		if !open[f.key] || a.bytes >= grantBytes {
@@ -231,11 +283,16 @@ func (l *leaseManager) batch(q *queueState, a *leaseRequest, now time.Time) (b *
 			b.Deliveries = append(b.Deliveries, l.grant(q, s, a, now))
 		}
 	}
+	if served {
+		l.placed(q.leases[head.GetSeq()], head, now)
+	}
 	slices.SortFunc(b.GetDeliveries(), func(x, y *eventspb.Delivery) int {
 		return cmp.Compare(x.GetLease().GetSeq(), y.GetLease().GetSeq())
 	})
 	l.counters.delivered(q.name, len(b.GetDeliveries()))
-	return b, early
+	a.got = append(a.got, b)
+	a.batches--
+	return true
 }
 
 // follower is a message that waits behind a ready one with the same key. It can be
@@ -290,19 +347,16 @@ func (l *leaseManager) grant(q *queueState, s *eventspb.Stored, a *leaseRequest,
 	a.remaining--
 	a.bytes += proto.Size(s.GetMessage())
 	return &eventspb.Delivery{
-		Lease: lease, Message: s.GetMessage(), LastReason: s.GetReason(), FailedOn: s.GetFailedOn(), Position: s.GetPosition(),
+		Lease: lease, Message: s.GetMessage(), LastReason: s.GetReason(), FailedOn: s.GetFailedOn(), Lost: s.GetLost(), Position: s.GetPosition(),
 		LeaseMs: length.Milliseconds(), AgeMs: max(now.UnixMilli()-s.GetAcceptedMs(), 0),
 	}
 }
 
 // shouldWait reports whether a partial batch should wait for more messages.
 func (l *leaseManager) shouldWait(q *queueState, n int, now time.Time) bool {
-	if len(q.ready) == 0 || q.full(n) {
+	if q.full(n) {
 		q.since = time.Time{}
 		return false
-	}
-	if q.ready[0].GetAttempt() > 1 {
-		return false // retries are delivered alone; see batch
 	}
 	if q.since.IsZero() {
 		q.since = now

@@ -22,7 +22,7 @@ import (
 const maxJournalBytes = 1 << 20
 
 // journal records on local disk which leases this node granted as leader. Without it, a
-// message that crashes the leader would be redelivered without counting an attempt,
+// message that crashes the leader would be redelivered without counting a loss,
 // forever on a single node. The journal only has to survive a process crash, so it is
 // not synced.
 type journal struct {
@@ -49,7 +49,7 @@ func openJournal(path string) (*journal, []*eventspb.Lease, error) {
 }
 
 // readJournal returns the leases that were granted and not released. It stops at a
-// torn or damaged entry, which at worst leaves some attempts uncounted.
+// torn or damaged entry, which at worst leaves some losses uncounted.
 func readJournal(data []byte) []*eventspb.Lease {
 	open := make(map[messageRef]*eventspb.Lease)
 	for {

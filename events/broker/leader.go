@@ -22,6 +22,7 @@ type leaderConfig struct {
 	account  AccountFunc // may be nil
 	policy   func(name string) events.Policy
 	deleted  func(name string) bool // may be nil
+	fleet    Fleet                  // may be nil
 	wall     clock.Clock
 	clock    replicatedClock
 	dates    clock.Dates // nil means that no timer fires

@@ -26,6 +26,7 @@ import (
 type leaseManager struct {
 	store    *store.Store
 	policy   func(queue string) events.Policy
+	fleet    Fleet // may be nil
 	writer   *writer
 	now      func() time.Time // the replicated clock
 	wall     clock.Clock
@@ -64,8 +65,14 @@ type leaseManager struct {
 	stopping time.Time
 	// fence is the latest fencing token.
 	fence uint64
-	// refusedNode means that Policy.Slots kept a queue from a waiting request.
-	refusedNode bool
+	// askers holds the requests for served queues during serve, by node. seen is when each node last had one.
+	askers map[string]*leaseRequest
+	seen   map[string]time.Time
+	// placeIn is when a message that no node has taken should be offered again.
+	placeIn time.Duration
+	// forgotAt is when forgetIdle last ran.
+	forgotAt time.Time
+	scratch  []candidate // for candidates
 
 	journal *journal
 	// journaled holds the leases that this node granted in an earlier term.
@@ -80,6 +87,7 @@ var errLeadershipLost = errors.New("leadership lost")
 func newLeaseManager(l *leader) *leaseManager {
 	return &leaseManager{
 		store: l.store, policy: l.cfg.policy, writer: l.writer, now: l.cfg.clock.Now, log: l.cfg.log, counters: l.cfg.counters,
+		fleet: l.cfg.fleet, askers: map[string]*leaseRequest{}, seen: map[string]time.Time{},
 		path: l.cfg.journal, wall: l.cfg.wall, fence: l.cfg.skip.FirstFence(l.cfg.term),
 		wake: make(chan struct{}, 1), done: make(chan struct{}),
 		queues: make(map[string]*queueState), active: make(map[string]*queueState), batching: make(map[string]*queueState),
@@ -134,6 +142,7 @@ func (l *leaseManager) run(ctx context.Context) {
 		l.endQuarantine(now)
 		l.releaseDelayed(now)
 		l.closeWindows(now)
+		l.forgetIdle(now)
 		early := l.serve(now)
 		timer.Reset(l.nextWake(now))
 		if early {
@@ -202,7 +211,7 @@ func (l *leaseManager) finishRecovery() {
 	}
 }
 
-// settleJournaled counts an attempt for each lease that was granted but not reported. Its node,
+// settleJournaled counts a loss for each lease that was granted but not reported. Its node,
 // possibly this one, has crashed. If it is only cut off, an exclusive lease must expire first.
 func (l *leaseManager) settleJournaled() {
 	if !l.recovered {
@@ -238,6 +247,7 @@ func (l *leaseManager) refresh() {
 	l.forgetDeleted()
 	for _, q := range l.queues {
 		q.policy = l.policy(q.name)
+		q.placeAgain()
 		l.activate(q)
 	}
 }
@@ -309,7 +319,7 @@ func (l *leaseManager) lookAhead() {
 
 // nextWake returns the time until the next lease expiry, due message or batch deadline.
 func (l *leaseManager) nextWake(now time.Time) time.Duration {
-	d := time.Hour
+	d := min(time.Hour, l.placeIn)
 	if len(l.expiries) > 0 {
 		d = min(d, l.expiries[0].until.Sub(now))
 	}
@@ -317,9 +327,6 @@ func (l *leaseManager) nextWake(now time.Time) time.Duration {
 		if !end.IsZero() {
 			d = min(d, end.Sub(now))
 		}
-	}
-	if l.refusedNode {
-		d = min(d, slotsRetry)
 	}
 	if l.next != 0 {
 		d = min(d, time.UnixMilli(l.next).Sub(now))

@@ -70,7 +70,7 @@ func (l *localLeases) accept(res *eventspb.LeaseResponse, sent time.Time, renewe
 	}
 	var works []*events.Work
 	for _, b := range res.GetBatches() {
-		w := &events.Work{Queue: b.GetQueue()}
+		w := &events.Work{Queue: b.GetQueue(), Wanted: b.GetWanted()}
 		for _, d := range b.GetDeliveries() {
 			task := &events.Task{Delivery: d}
 			one := &localLease{lease: d.GetLease(), grant: l.grants.Add(1)}

@@ -2,11 +2,13 @@ package broker
 
 import (
 	"container/heap"
+	"math"
 	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 )
@@ -18,7 +20,7 @@ const (
 )
 
 // queueState is the leader's delivery state for one queue. Messages are read on demand,
-// so a long queue uses no extra memory.
+// so a long queue takes at most eight bytes of memory for each.
 type queueState struct {
 	name   string
 	policy events.Policy
@@ -35,10 +37,11 @@ type queueState struct {
 	// became due, an attempt failed, or their key was unblocked.
 	revisit seqHeap
 	// ready holds deliverable messages, at most one for each key.
-	ready  []*eventspb.Stored
+	ready  []*readyMessage
 	bytes  int // total size of ready
+	lanes  map[state.VersionKey]*lane
 	leases map[uint64]*messageLease
-	// held counts the leases of each node.
+	// held counts the leases of each node, except the vacated ones.
 	held map[string]int
 	// released holds the messages that came back in this term and have no new lease. A renewal that
 	// crossed the release must not adopt one, or it would expire and lose an attempt.
@@ -60,7 +63,7 @@ func (l *leaseManager) queue(name string) *queueState {
 	q := l.queues[name]
 	if q == nil {
 		q = &queueState{
-			name: name, policy: l.policy(name), more: true,
+			name: name, policy: l.policy(name), more: true, lanes: map[state.VersionKey]*lane{},
 			leases: map[uint64]*messageLease{}, held: map[string]int{}, released: map[uint64]bool{}, busyKeys: map[string]int{},
 		}
 		l.queues[name] = q
@@ -76,6 +79,10 @@ func (l *leaseManager) restart(q *queueState) {
 	q.revisit = nil
 	q.ready = nil
 	q.bytes = 0
+	for _, lane := range q.lanes {
+		lane.ready = 0
+		lane.parked = nil
+	}
 	q.barrier = l.firstBarrier(q.name)
 	if !l.recovered {
 		q.cursor = q.inherited
@@ -85,11 +92,41 @@ func (l *leaseManager) restart(q *queueState) {
 
 // forget removes a message from the ready list.
 func (q *queueState) forget(seq uint64) {
-	i := slices.IndexFunc(q.ready, func(s *eventspb.Stored) bool { return s.GetSeq() == seq })
-	if i >= 0 {
-		q.bytes -= proto.Size(q.ready[i].GetMessage())
-		q.ready = slices.Delete(q.ready, i, i+1)
+	if i := slices.IndexFunc(q.ready, func(r *readyMessage) bool { return r.GetSeq() == seq }); i >= 0 {
+		q.removeReady(i)
 	}
+}
+
+func (q *queueState) removeReady(i int) {
+	q.bytes -= proto.Size(q.ready[i].GetMessage())
+	q.lane(q.ready[i].Version).ready--
+	if i > 0 {
+		q.ready = slices.Delete(q.ready, i, i+1)
+		return
+	}
+	q.ready[0] = nil
+	q.ready = q.ready[1:] // a large batch would move the rest for each message
+}
+
+// room returns how many further messages may be leased.
+func (q *queueState) room() int {
+	switch {
+	case q.paused > 0:
+		return 0
+	case q.policy.MaxInFlight > 0:
+		return q.policy.MaxInFlight - len(q.leases)
+	}
+	return math.MaxInt
+}
+
+// mayHaveMessages reports whether the queue may be deliverable without a further change.
+func (q *queueState) mayHaveMessages() bool {
+	for _, lane := range q.lanes {
+		if len(lane.parked) > 0 {
+			return true
+		}
+	}
+	return q.more || len(q.ready)+len(q.revisit) > 0
 }
 
 // rescan schedules a message to be checked again.
@@ -124,23 +161,96 @@ func (q *queueState) full(n int) bool { return len(q.ready) >= n || q.bytes >= g
 // it used up scanBudget first.
 func (l *leaseManager) fill(q *queueState, n int, now time.Time) (early bool) {
 	l.checkBarrier(q)
+	for _, lane := range q.lanes {
+		if lane.ready == 0 || !q.full(n) {
+			early = l.unpark(q, lane, max(n, scanBatch), now) || early
+		}
+	}
 	for scanned := 0; !q.full(n); {
 		if scanned >= scanBudget {
 			return true
 		}
 		found := l.scan(q)
 		if len(found) == 0 && len(q.revisit) == 0 && !q.more {
-			return false
+			break
 		}
 		scanned += max(len(found), 1)
 		for _, s := range found {
 			if l.deliverable(q, s, now) {
-				q.ready = append(q.ready, s)
-				q.bytes += proto.Size(s.GetMessage())
+				l.addReady(q, s, q.placement(s))
 			}
 		}
 	}
+	return early
+}
+
+// widen looks behind the ready messages, of which no node takes any now. It reports whether it has found
+// further ones, and whether it used up scanBudget.
+func (l *leaseManager) widen(q *queueState, now time.Time) (found, early bool) {
+	for scanned := 0; q.policy.Mixed || len(q.ready) < scanBatch; {
+		if scanned >= scanBudget {
+			return found, true
+		}
+		next := l.scan(q)
+		if len(next) == 0 && len(q.revisit) == 0 && !q.more {
+			break
+		}
+		scanned += max(len(next), 1)
+		for _, s := range next {
+			if !l.deliverable(q, s, now) {
+				continue
+			}
+			p := q.placement(s)
+			if lane := q.lane(p.Version); q.policy.Mixed && (lane.ready >= scanBatch || len(lane.parked) > 0) {
+				heap.Push(&lane.parked, s.GetSeq())
+				continue
+			}
+			l.addReady(q, s, p)
+			found = true
+		}
+	}
+	return found, false
+}
+
+// unpark makes up to n of a lane's parked messages ready. It reports whether it used up scanBudget first.
+func (l *leaseManager) unpark(q *queueState, from *lane, n int, now time.Time) (early bool) {
+	for scanned := 0; n > 0 && len(from.parked) > 0; scanned++ {
+		if scanned >= scanBudget {
+			return true
+		}
+		s, err := l.store.Message(q.name, heap.Pop(&from.parked).(uint64))
+		l.report(err)
+		if s != nil && s.GetState() != eventspb.State_STATE_DEAD && l.deliverable(q, s, now) {
+			l.addReady(q, s, q.placement(s))
+			n--
+		}
+		if from.ready > 0 && q.bytes >= grantBytes {
+			break
+		}
+	}
 	return false
+}
+
+func (l *leaseManager) addReady(q *queueState, s *eventspb.Stored, p events.Placement) {
+	r := &readyMessage{Stored: s, Placement: p}
+	l.locate(r)
+	q.ready = append(q.ready, r)
+	q.bytes += proto.Size(s.GetMessage())
+	q.lane(p.Version).ready++
+}
+
+// placeAgain finds the versions of the messages that the scan has passed, because an alias may have moved.
+func (q *queueState) placeAgain() {
+	for _, lane := range q.lanes {
+		lane.ready = 0
+		q.revisit = append(q.revisit, lane.parked...)
+		lane.parked = nil
+	}
+	heap.Init(&q.revisit)
+	for _, r := range q.ready {
+		r.Placement = q.placement(r.Stored)
+		q.lane(r.Version).ready++
+	}
 }
 
 // scan reads the next candidates for delivery.
@@ -181,7 +291,7 @@ func (l *leaseManager) deliverable(q *queueState, s *eventspb.Stored, now time.T
 		q.skipped = true
 		return false
 	}
-	if slices.ContainsFunc(q.ready, func(r *eventspb.Stored) bool { return r.GetSeq() == s.GetSeq() }) {
+	if slices.ContainsFunc(q.ready, func(r *readyMessage) bool { return r.GetSeq() == s.GetSeq() }) {
 		return false
 	}
 	if q.barrier != 0 && !l.clearsBarrier(q, s.GetSeq()) {

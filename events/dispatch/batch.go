@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"slices"
 	"strconv"
@@ -31,12 +30,20 @@ type batch struct {
 	kind  events.Kind
 	rule  *Rule
 	stay  stay
-	tasks []*events.Task
+	// leased is false if an engine outside the cluster holds the messages.
+	leased bool
+	tasks  []*events.Task
 	// outcomes is parallel to tasks.
 	outcomes []outcome
 	room     room
-	// large holds the payloads that stay in the blob store, by their message.
-	large map[*eventspb.Message]*plugins.Input
+	// input is an asynchronous call's payload, if that is too large for memory.
+	input *plugins.Input
+	// fetch is set once the batch has asked to fetch stored payloads. offerAt is from when another node may have them.
+	fetch   *fetch
+	offerAt time.Time
+	// leaveTurn ends the turn of the running call early. ended is set once callsEnded has run.
+	leaveTurn func()
+	ended     bool
 	// storing is the context for storing responses. It has no budget, whose refusal would waste a finished call.
 	storing context.Context
 	// onEnd releases the inputs and the stored responses.
@@ -62,6 +69,9 @@ func (b *batch) setAll(o outcome) {
 func (b *batch) run(ctx context.Context) {
 	ctx, hold := b.d.cfg.Budget.Hold(ctx, budget.Share{Kind: budget.Event, Name: b.rule.App})
 	defer hold.Release()
+	if b.leased && b.retryOf(b.tasks[0].GetMessage()).Attempts == 1 {
+		b.stay = stayNever
+	}
 	indexes := make([]int, 0, len(b.tasks)) // of the tasks to deliver
 	for i, t := range b.tasks {
 		if o, ok := b.admit(ctx, t); ok {
@@ -70,6 +80,7 @@ func (b *batch) run(ctx context.Context) {
 			b.outcomes[i] = o
 		}
 	}
+	b.endFetch()
 	b.deliverInTurn(ctx, b.calls(indexes), maxTurn)
 	for _, i := range indexes { // a lost lease overrides any outcome, and a cancellation any but success
 		o, revoked := revokedOutcome(b.tasks[i].Revoked)
@@ -117,9 +128,9 @@ func (b *batch) deliverInTurn(ctx context.Context, calls [][]int, limit time.Dur
 // unfinished reports whether a task's outcome may lead to another delivery.
 func (b *batch) unfinished(i int) bool {
 	if b.outcomes[i].kind == failed {
-		return int(b.tasks[i].GetLease().GetAttempt()) < b.rule.Retry.Attempts
+		return int(attemptOf(b.tasks[i].Delivery)) < b.rule.Retry.Attempts
 	}
-	return slices.Contains([]kind{notStarted, interrupted, leaseLost, heldBack}, b.outcomes[i].kind)
+	return slices.Contains([]kind{notStarted, interrupted, nodeLost, leaseLost, heldBack}, b.outcomes[i].kind)
 }
 
 // deliver invokes the function with the given tasks, halving the batch if it is too
@@ -222,33 +233,27 @@ func (b *batch) admit(ctx context.Context, t *events.Task) (outcome, bool) {
 		return o, false
 	}
 	m := t.GetMessage()
-	attempt := t.GetLease().GetAttempt()
 	retry := b.retryOf(m)
-	switch {
+	refuse := func(condition format.Condition, reason string) (outcome, bool) {
+		if last := t.GetLastReason(); last != "" {
+			reason += "; last error: " + last
+		}
+		return outcome{kind: refused, condition: condition, reason: reason}, false
+	}
+	switch attempt := attemptOf(t.Delivery); {
+	case t.GetLost() > 0 && retry.Attempts == 1:
+		return refuse(format.RetriesExhausted, "it may have run on a node that was lost, and has only one attempt")
+	case t.GetLost() >= MaxLosses:
+		return refuse(format.RetriesExhausted, fmt.Sprintf("its node was lost %d times, so it may be what crashes them", t.GetLost()))
 	case int(attempt) > retry.Attempts:
-		reason := fmt.Sprintf("it was tried %d times", attempt-1)
-		if last := t.GetLastReason(); last != "" {
-			reason += "; last error: " + last
-		}
-		return outcome{kind: refused, condition: format.RetriesExhausted, reason: reason}, false
+		return refuse(format.RetriesExhausted, fmt.Sprintf("it was tried %d times", attempt-1))
 	case b.kind == events.KindAsync && retry.MaxAge > 0 && b.age(t.Delivery) > retry.MaxAge:
-		reason := fmt.Sprintf("it is older than %v", retry.MaxAge)
-		if last := t.GetLastReason(); last != "" {
-			reason += "; last error: " + last
-		}
-		return outcome{kind: refused, condition: format.EventAgeExceeded, reason: reason}, false
+		return refuse(format.EventAgeExceeded, fmt.Sprintf("it is older than %v", retry.MaxAge))
 	case b.kind != events.KindSend && depthOf(m) > plugins.MaxDepth:
 		return tooDeep(), false
 	}
-	err := b.load(ctx, m)
-	if _, unusable := errors.AsType[*unusableError](err); unusable {
-		return outcome{kind: permanent, reason: err.Error()}, false
-	}
-	if errors.Is(err, blob.ErrLost) {
-		return outcome{kind: permanent, reason: events.ReasonLost}, false
-	}
-	if err != nil {
-		return outcome{kind: notStarted, reason: err.Error()}, false
+	if err := b.load(ctx, t); err != nil {
+		return loadFailed(t, err), false
 	}
 	if b.rule.Filter != nil {
 		selected, err := b.rule.Filter(m)
@@ -290,31 +295,6 @@ func (b *batch) age(d *eventspb.Delivery) time.Duration {
 	return time.Duration(d.GetAgeMs()) * time.Millisecond
 }
 
-// fetch loads a message's payload from the blob store, if it is stored there.
-func (d *Dispatcher) fetch(ctx context.Context, m *eventspb.Message) error {
-	if m.GetBlob() == "" || len(m.GetBody()) > 0 {
-		return nil
-	}
-	if err := budget.From(ctx).Take(2 * m.GetBlobBytes()); err != nil { // the call holds an encoded copy
-		return err
-	}
-	r, err := d.cfg.Blobs.Open(ctx, m.GetBlob())
-	if err != nil {
-		return fmt.Errorf("fetch event payload: %w", err)
-	}
-	defer func() { _ = r.Close() }()
-	// A destination record may exceed MaxBody, because it holds both a request and its response.
-	body, err := io.ReadAll(io.LimitReader(r, m.GetBlobBytes()+1))
-	if err != nil {
-		return fmt.Errorf("read event payload: %w", err)
-	}
-	if int64(len(body)) != m.GetBlobBytes() {
-		return fmt.Errorf("%w: the event's payload does not have its %d bytes", blob.ErrLost, m.GetBlobBytes())
-	}
-	m.Body = body
-	return nil
-}
-
 // request builds the call for the given tasks. It uses the first message's ID as the
 // request ID, so retries are recognizable.
 func (b *batch) request(indexes ...int) (*plugins.Call, error) {
@@ -322,8 +302,7 @@ func (b *batch) request(indexes ...int) (*plugins.Call, error) {
 	for i, at := range indexes {
 		deliveries[i] = b.tasks[at].Delivery
 	}
-	req := callOf(b.rule, deliveries[0].GetMessage())
-	req.Queue = b.queue
+	req := b.callOf(deliveries[0])
 	if b.rule.Job {
 		req.RequestID = CallID(b.queue, req.RequestID)
 	}
@@ -344,7 +323,7 @@ func (b *batch) request(indexes ...int) (*plugins.Call, error) {
 		return nil, err
 	}
 	req.Body = p.Body
-	req.Input = b.large[deliveries[0].GetMessage()]
+	req.Input = b.input
 	req.ContentType = p.ContentType
 	req.Supply(p.Supplied)
 	for name, value := range p.Asserted {
@@ -386,21 +365,30 @@ func (b *batch) invoke(ctx context.Context, req *plugins.Call, indexes []int) ou
 		defer b.d.trackJob(req)()
 	}
 	attempts := b.retryOf(b.tasks[indexes[0]].GetMessage()).Attempts
-	if b.stay == stayIfSoon && attempts == 1 {
-		b.stay = stayNever
-	}
 	hold := Retry{MinBackoff: minBusyBackoff, MaxBackoff: maxBusyBackoff}
 	pressure := Retry{MinBackoff: minPressureBackoff, MaxBackoff: maxPressureBackoff}
 	avoid := b.tasks[indexes[0]].GetFailedOn()
 	to := b.tasks[indexes[0]].GetMessage().GetOutput()
-	kills := uint32(0)
+	var kills, losses uint32
 	for start, n := time.Now(), uint32(1); ; n++ {
-		o := b.d.paced(batchCtx, b.queue, b.stay, func() outcome { return b.invokeOnce(batchCtx, req, avoid, to) })
+		claim := claim{stay: b.stay, lease: b.tasks[0].GetLease(), offerAt: b.offerAt}
+		o := b.d.paced(batchCtx, b.queue, claim, func(leaveTurn func()) outcome {
+			b.leaveTurn = leaveTurn
+			return b.invokeOnce(batchCtx, req, avoid, to)
+		})
 		if o.kind != notStarted && o.kind != heldBack {
 			b.stay = stayUntilTurn // the rest of a batch that has failed would only fail together again
 		}
 		if o.failedWith(plugins.TypeCrowded) && attempts > 1 {
 			return outcome{kind: heldBack, reason: o.reason} // fewer run at once from now on, so this cannot go on forever
+		}
+		if o.kind == nodeLost && (!b.leased || attempts == 1) { // an engine would count a redelivery as an attempt
+			losses++
+			if attempts > 1 && losses < MaxLosses {
+				avoid = o.node
+				continue
+			}
+			o.kind = failed
 		}
 		if o.failedWith(plugins.TypeMemoryPressure) && kills < pressureRetries {
 			kills++
@@ -411,7 +399,7 @@ func (b *batch) invoke(ctx context.Context, req *plugins.Call, indexes []int) ou
 			start = time.Now()
 			continue
 		}
-		mayWait := !b.rule.Job && b.stay != stayNever && time.Since(start) <= busyTimeout
+		mayWait := !b.rule.Job && !o.elsewhere && b.stay != stayNever && time.Since(start) <= busyTimeout
 		if !o.busy() || !mayWait {
 			return o
 		}
@@ -442,7 +430,7 @@ func (b *batch) invokeOnce(ctx context.Context, req *plugins.Call, avoid string,
 	defer resp.Release()
 	o := classify(resp, err)
 	_, notUp := errors.AsType[*plugins.StartError](err)
-	if notUp || o.kind == failed || o.kind == interrupted {
+	if notUp || o.elsewhere || o.kind == failed || o.kind == interrupted || o.kind == nodeLost {
 		o.node = node
 	}
 	if req.Input != nil && !notUp && errors.Is(err, blob.ErrLost) { // a start fails for lost code instead
@@ -462,7 +450,7 @@ func (b *batch) invokeOnce(ctx context.Context, req *plugins.Call, avoid string,
 	err = b.readResponse(resp, o.response, o.kind == succeeded, to)
 	o.response.took = time.Since(start)
 	switch {
-	case errors.Is(err, plugins.ErrInterrupted):
+	case errors.Is(err, plugins.ErrInterrupted), errors.Is(err, plugins.ErrLinkBroken):
 		o = classify(nil, err)
 		o.node = node
 	case err != nil && o.kind == succeeded:

@@ -87,7 +87,6 @@ func (c *Submission) Message(now time.Time) *eventspb.Message {
 const onceMaxAge = time.Minute
 
 // watchedBackoff replaces the default minimum backoff of a watched call. Three attempts then take seconds instead of a minute.
-// Two of them must last as long as a link's ping interval, or one outage of many nodes could use up all three.
 const watchedBackoff = 500 * time.Millisecond
 
 // runsOnce reports whether m is a call with [Submission.Once].
@@ -109,18 +108,30 @@ func (b *batch) retryOf(m *eventspb.Message) Retry {
 	return retry
 }
 
-// callOf returns the call that delivers m to the rule's function, without its payload.
-func callOf(rule *Rule, m *eventspb.Message) *plugins.Call {
+// Route returns what decides the version for a delivery of m: [plugins.Call]'s Qualifier, Key and Draw.
+func (r *Rule) Route(m *eventspb.Message, attempt uint32) (qualifier, key, draw string) {
+	attrs := m.GetAttributes()
+	qualifier = cmp.Or(r.Qualifier, attrs[attrQualifier])
+	if r.Payload == nil { // an asynchronous call
+		qualifier = cmp.Or(attrs[attrQualifier], r.Qualifier)
+	}
+	return qualifier, cmp.Or(attrs[attrKey], m.GetKey()), m.GetId() + "#" + strconv.Itoa(int(attempt))
+}
+
+// callOf returns the call that makes a delivery to the rule's function, without its payload.
+func (b *batch) callOf(d *eventspb.Delivery) *plugins.Call {
+	rule := b.rule
+	m := d.GetMessage()
 	call := plugins.NewCall(m.GetId(), rule.App, rule.Function, "", nil)
 	attrs := m.GetAttributes()
-	call.Qualifier = cmp.Or(rule.Qualifier, attrs[attrQualifier])
-	call.Key = cmp.Or(attrs[attrKey], m.GetKey())
+	call.Qualifier, call.Key, call.Draw = rule.Route(m, d.GetLease().GetAttempt())
+	call.Queue = b.queue
+	call.Leased = b.leased
 	call.Trace = attrs[events.AttrTrace]
 	call.Caller = attrs[events.AttrCaller]
 	call.Depth = depthOf(m)
 	trigger := rule.Trigger
 	if rule.Payload == nil { // an asynchronous call
-		call.Qualifier = cmp.Or(attrs[attrQualifier], rule.Qualifier)
 		call.Execution = attrs[attrExecution]
 		call.Watched = attrs[attrWatched] != ""
 		trigger = cmp.Or(attrs[attrRoute], trigger)

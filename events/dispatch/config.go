@@ -11,6 +11,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/bucket"
+	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/notify"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
@@ -19,14 +20,25 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// Invoker runs functions anywhere in the cluster.
-type Invoker interface {
-	// Deliver makes a call, if possible on another node than avoid. It also returns the last
+// Deliverer makes the calls of events.
+type Deliverer interface {
+	// Deliver makes a call. If it may forward it, it tries to keep it from the node avoid. It also returns the last
 	// node that it tried, if any. It returns ErrSaturated if the function has enough calls.
 	// It returns from an exclusive call, or releases its result, only once the handler has stopped.
 	// A call that has failed may have a result with a LogTail, even after an error.
 	// If the cause of ctx is plugins.ErrCanceled, the handler may take its stop timeout for that.
 	Deliver(ctx context.Context, req *plugins.Call, avoid string) (resp *plugins.Result, node string, err error)
+}
+
+// Invoker is a Deliverer that can also prepare calls.
+type Invoker interface {
+	Deliverer
+	// Room returns a function that says how many further calls like req this node would begin now. That
+	// must be fast, and safe for concurrent use.
+	Room(req *plugins.Call) func() int
+	// Fetch copies req.Input to the node's disk, unless the call will run elsewhere, and returns what replaces it.
+	// The caller must call release once the call has ended. Its errors are like those of Deliver.
+	Fetch(ctx context.Context, req *plugins.Call) (_ *plugins.Input, release func(), _ error)
 }
 
 // Blobs stores payloads that are too large for a message.
@@ -48,6 +60,8 @@ type Config struct {
 	Invoker Invoker
 	Blobs   Blobs
 	Sender  Sender
+	// Vacate tells the broker that the calls of some leases have ended. By default, it does nothing.
+	Vacate func(context.Context, ...*eventspb.Lease) error
 	// Objects holds large payloads and results, and the objects that calls name. Without it, MaxBody limits them all.
 	Objects *bucket.Store
 	// Deleted reports whether a bucket, given by its stored name, is known to be deleted. By default, none is.
@@ -87,7 +101,8 @@ type Config struct {
 func DefaultConfig() Config {
 	unlimited := func(context.Context, string, uint64) (func(), error) { return func() {}, nil }
 	never := func(string) bool { return false }
-	return Config{Room: unlimited, Deleted: never, Slots: 16384, MaxBody: 6 << 20, Logger: zerolog.Nop(), Clock: clock.System{}}
+	unheard := func(context.Context, ...*eventspb.Lease) error { return nil }
+	return Config{Vacate: unheard, Room: unlimited, Deleted: never, Slots: 16384, MaxBody: 6 << 20, Logger: zerolog.Nop(), Clock: clock.System{}}
 }
 
 // Validate reports all invalid fields.
@@ -99,6 +114,7 @@ func (c *Config) Validate() error {
 	errs.Check(c.Blobs != nil, "Blobs: is required")
 	errs.Check(c.Sender != nil, "Sender: is required")
 	errs.Check(c.Notify != nil, "Notify: is required")
+	errs.Check(c.Vacate != nil, "Vacate: is required")
 	errs.Check(c.Room != nil, "Room: is required")
 	errs.Check(c.Deleted != nil, "Deleted: is required")
 	errs.Check(c.Rules != nil, "Rules: is required")

@@ -25,7 +25,7 @@ func (b *batch) moveDeadLetter(ctx context.Context, c *settlement, t *eventspb.D
 	if byReference(from) {
 		return nil // a queue's consumers could not get the payload
 	}
-	err := b.d.fetch(ctx, from)
+	err := b.d.loadBody(ctx, from)
 	if errors.Is(err, blob.ErrLost) || hasLargeMetadata(from) {
 		return nil
 	}

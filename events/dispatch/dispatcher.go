@@ -55,7 +55,7 @@ func New(cfg Config) (*Dispatcher, error) {
 // are released, and running calls continue.
 func (d *Dispatcher) Drain() { d.drain() }
 
-// AwaitCalls waits until no call or notification is running, or ctx is done. A call may run on
+// AwaitCalls waits until no call or notification is running, or ctx is done. A forwarded call runs on
 // another node, where it would go on if this one stopped, and its event would run twice.
 func (d *Dispatcher) AwaitCalls(ctx context.Context) {
 	for d.calls.Load() > 0 && backoff.Sleep(ctx, 10*time.Millisecond) {
@@ -94,9 +94,13 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 		}
 		cancel()
 		for _, w := range works {
+			if w.Wanted {
+				d.pacers.giveUp(w.Queue)
+				continue
+			}
 			n := slotsFor(w)
 			d.slots.acquire(n)
-			done := d.pacers.countLeased(w.Queue)
+			done := d.pacers.countLeased(w)
 			jobs.run(func() {
 				defer done()
 				defer d.slots.release(n)
@@ -116,12 +120,11 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 
 // leaseRequest asks for up to free messages, but only for those that this node can start soon.
 func (d *Dispatcher) leaseRequest(free int) *eventspb.LeaseRequest {
-	holds, limited := d.pacers.holds()
-	wait := events.MaxWait
-	if limited {
-		wait = askEvery
+	req := &eventspb.LeaseRequest{Max: int32(free), Batches: batchesPerLease, WaitMs: events.MaxWait.Milliseconds(), DefaultHold: firstHold}
+	if limited := d.pacers.describe(req); limited {
+		req.WaitMs = askEvery.Milliseconds()
 	}
-	return &eventspb.LeaseRequest{Max: int32(free), Batches: batchesPerLease, WaitMs: wait.Milliseconds(), Hold: holds, DefaultHold: firstHold}
+	return req
 }
 
 // pause interrupts the leasing. Its zero value is not paused.
@@ -211,13 +214,14 @@ func (d *Dispatcher) work(ctx context.Context, w *events.Work) {
 	b := d.runBatch(ctx, w, stayIfSoon)
 	defer b.end()
 	defer b.room.release()
+	b.callsEnded(b.responseBytes())
 	b.finish(ctx)
 }
 
 // runBatch determines the outcome of each task of a batch. The caller must end the batch.
 func (d *Dispatcher) runBatch(ctx context.Context, w *events.Work, stay stay) *batch {
 	kind, app, _, _ := events.Split(w.Queue) // a bad name has no rule
-	b := &batch{d: d, queue: w.Queue, kind: kind, stay: stay, tasks: w.Tasks, outcomes: make([]outcome, len(w.Tasks))}
+	b := &batch{d: d, queue: w.Queue, kind: kind, stay: stay, leased: stay != stayUntilTurn, tasks: w.Tasks, outcomes: make([]outcome, len(w.Tasks))}
 	b.storing = ctx
 	b.rule = d.cfg.Rules(w.Queue)
 	if b.rule == nil {

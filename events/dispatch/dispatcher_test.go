@@ -3,6 +3,7 @@ package dispatch
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/bucket"
@@ -52,7 +54,9 @@ type fixture struct {
 	notify   func(receiver string, e notify.Event) error
 	exists   func(Destination) bool
 
-	blobError error // fails Put
+	blobError error                 // fails Put
+	opening   func(context.Context) // may delay Open
+	room      func() int
 
 	objects *bucket.Store
 	pieces  *buckettest.Blobs
@@ -81,18 +85,25 @@ func (b *fixture) Put(_ context.Context, r io.Reader) (string, int64, error) {
 	body, err := io.ReadAll(r)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	digest := fmt.Sprint("blob", len(b.blobs))
+	digest := fmt.Sprintf("%x", sha256.Sum256(body))
 	b.blobs[digest] = body
 	return digest, int64(len(body)), errors.Join(err, b.blobError)
 }
 
 // Open implements Blobs.
-func (b *fixture) Open(_ context.Context, digest string) (io.ReadCloser, error) {
+func (b *fixture) Open(ctx context.Context, digest string) (io.ReadCloser, error) {
+	if b.opening != nil {
+		b.opening(ctx)
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	body, ok := b.blobs[digest]
 	if !ok {
-		return nil, errors.New("no such blob")
+		d, err := blob.ParseDigest(blob.DigestPrefix + digest)
+		if err != nil {
+			return nil, err
+		}
+		return b.pieces.Stream(ctx, d, 0)
 	}
 	return io.NopCloser(bytes.NewReader(body)), nil
 }
@@ -121,9 +132,11 @@ func run(t *testing.T, test func(t *testing.T, b *fixture)) {
 			return &plugins.Result{Body: []byte(`"ok"`)}, nil
 		}
 		b.response = func(*http.Request) (*egress.Response, error) { return &egress.Response{Status: 200}, nil }
+		b.room = func() int { return 1000 }
 		b.exists = func(Destination) bool { return true }
 		cfg := DefaultConfig()
 		cfg.Log, cfg.Store, cfg.Invoker, cfg.Blobs, cfg.Sender = b.fakeBroker, b.fakeBroker, b, b, b
+		cfg.Vacate = b.vacate
 		cfg.Notify = func(_ context.Context, _, receiver string, e notify.Event) error { return b.notify(receiver, e) }
 		cfg.Rules = func(queue string) *Rule { return b.rules[queue] }
 		cfg.Exists = func(_ string, to Destination) bool { return b.exists(to) }
@@ -513,4 +526,10 @@ func TestBacklogLeavesMemoryForHostCalls(t *testing.T) {
 			t.Errorf("%d events are left after %d calls", len(left), b.invoked())
 		}
 	})
+}
+
+func (b *fixture) Room(*plugins.Call) func() int { return b.room }
+
+func (*fixture) Fetch(_ context.Context, req *plugins.Call) (*plugins.Input, func(), error) {
+	return req.Input, func() {}, nil
 }

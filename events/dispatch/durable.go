@@ -20,7 +20,7 @@ func (d *Dispatcher) workDurable(ctx context.Context, w *events.Work) {
 	for _, t := range w.Tasks {
 		d.cfg.Durable(ctx, t, func(ctx context.Context, try func() error) error {
 			err := ErrSaturated
-			d.paced(ctx, w.Queue, stayIfSoon, func() outcome {
+			d.paced(ctx, w.Queue, claim{stay: stayIfSoon}, func(func()) outcome {
 				d.calls.Add(1)
 				defer d.calls.Add(-1)
 				err = try()

@@ -24,6 +24,9 @@ type fakeBroker struct {
 	batch   int
 	changed chan struct{} // closed and replaced at each change
 	fail    func(*eventspb.Txn) error
+	// commitTime is how long a commit takes. idlePeer makes another node want what this one offers.
+	commitTime time.Duration
+	idlePeer   bool
 }
 
 type entry struct {
@@ -31,6 +34,7 @@ type entry struct {
 	leaseLost context.Context
 	lose      context.CancelCauseFunc
 	leased    bool
+	vacated   bool
 }
 
 func after(delayMs int64) int64 {
@@ -104,6 +108,11 @@ func (p *fakeBroker) Lease(ctx context.Context, req *eventspb.LeaseRequest) ([]*
 
 func (p *fakeBroker) leaseLocked(req *eventspb.LeaseRequest) (works []*events.Work, next time.Time) {
 	limit := int(req.GetMax())
+	for _, offer := range req.GetOffers() {
+		if p.idlePeer {
+			works = append(works, &events.Work{Queue: offer.GetQueue(), Wanted: true})
+		}
+	}
 	for queue, entries := range p.queues {
 		if hold := cmp.Or(req.GetHold()[queue], req.GetDefaultHold()); p.heldLocked(queue) >= int(hold)*p.batch {
 			continue
@@ -118,10 +127,10 @@ func (p *fakeBroker) leaseLocked(req *eventspb.LeaseRequest) (works []*events.Wo
 					next = due
 				}
 			case len(w.Tasks) < min(p.batch, limit):
-				e.leased = true
+				e.leased, e.vacated = true, false
 				e.leaseLost, e.lose = context.WithCancelCause(context.Background())
 				w.Tasks = append(w.Tasks, &events.Task{Revoked: e.leaseLost, Delivery: &eventspb.Delivery{
-					Lease: &eventspb.Lease{Queue: queue, Seq: e.GetSeq(), Attempt: e.GetAttempt()}, Message: e.GetMessage(), LastReason: e.GetReason(), FailedOn: e.GetFailedOn(),
+					Lease: &eventspb.Lease{Queue: queue, Seq: e.GetSeq(), Attempt: e.GetAttempt()}, Message: e.GetMessage(), LastReason: e.GetReason(), FailedOn: e.GetFailedOn(), Lost: e.GetLost(),
 					AgeMs: time.Now().UnixMilli() - e.GetMessage().GetTimeUnixMs(),
 				}})
 			}
@@ -135,7 +144,7 @@ func (p *fakeBroker) leaseLocked(req *eventspb.LeaseRequest) (works []*events.Wo
 
 func (p *fakeBroker) heldLocked(queue string) (n int) {
 	for _, e := range p.queues[queue] {
-		if e.leased {
+		if e.leased && !e.vacated {
 			n++
 		}
 	}
@@ -156,6 +165,7 @@ func (p *fakeBroker) Settle(ctx context.Context, settles ...*eventspb.Settle) er
 }
 
 func (p *fakeBroker) Commit(_ context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error) {
+	time.Sleep(p.commitTime)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.fail != nil {
@@ -178,6 +188,18 @@ func (p *fakeBroker) Commit(_ context.Context, txn *eventspb.Txn) (*eventspb.Out
 	return &eventspb.Outcome{}, nil
 }
 
+func (p *fakeBroker) vacate(_ context.Context, leases ...*eventspb.Lease) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, c := range leases {
+		if e := p.findLocked(c); e != nil {
+			e.vacated = true
+		}
+	}
+	p.notifyLocked()
+	return nil
+}
+
 func (p *fakeBroker) findLocked(c *eventspb.Lease) *entry {
 	for _, e := range p.queues[c.GetQueue()] {
 		if e.GetSeq() == c.GetSeq() && e.GetAttempt() == c.GetAttempt() && e.leased {
@@ -194,6 +216,9 @@ func (p *fakeBroker) settleLocked(s *eventspb.Settle) {
 	switch s.GetVerdict() {
 	case eventspb.Verdict_VERDICT_RETRY:
 		e.Attempt++
+		if s.GetLost() {
+			e.Lost++
+		}
 	case eventspb.Verdict_VERDICT_DEAD:
 		e.State = eventspb.State_STATE_DEAD
 	case eventspb.Verdict_VERDICT_DONE:

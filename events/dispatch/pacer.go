@@ -1,12 +1,16 @@
 package dispatch
 
 import (
+	"cmp"
 	"container/list"
 	"context"
 	"errors"
 	"math"
 	"sync"
 	"time"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
 )
 
 // ErrSaturated means that the nodes already have enough of a function's calls, so the
@@ -41,7 +45,7 @@ const (
 )
 
 // pacers holds a window for each queue that has calls in progress, or has just had one refused. A backlog thus
-// waits in its own queue. On a node it would be bound there before its cost is known, and lose attempts in a crash.
+// waits in its own queue. On a node it would be bound there before its cost is known.
 type pacers struct {
 	mu      sync.Mutex
 	windows map[string]*window // guarded by mu, as are their fields
@@ -56,7 +60,7 @@ type window struct {
 	// leased counts the batches that the node holds. busy counts those whose function has refused them for a while.
 	leased, busy int
 	saturatedAt  time.Time  // zero while the window has no limit
-	room         func() int // from the latest refusal; may be nil
+	room         func() int // from the latest refusal or fetch; may be nil
 	limit, step  int
 	waiting      list.List   // of *turn
 	timer        *time.Timer // set while growth is scheduled
@@ -64,6 +68,7 @@ type window struct {
 	finished   float64
 	finishedAt time.Time
 	group      *group // nil unless finished calls wait for others
+	overlap
 }
 
 // stay says how long a batch may stay on a node that cannot begin it.
@@ -74,6 +79,8 @@ const (
 	stayUntilTurn stay = iota
 	// stayIfSoon holds it only while it should begin within lookAhead.
 	stayIfSoon
+	// stayUntilWanted is for a batch whose payloads have been fetched. It goes back only if another node has room.
+	stayUntilWanted
 	// stayNever is for a batch that would fail for good if its node crashed.
 	stayNever
 )
@@ -81,23 +88,43 @@ const (
 // turn is a place in line. Its channel has a capacity of 1, and receives false if the batch should go back to its queue.
 type turn struct {
 	granted chan bool
-	stay    stay
+	claim
 }
 
-// paced makes a call when its queue's window has room, and repeats it after ErrSaturated. It holds
-// the messages back if they may not stay, after busyTimeout, or once ctx is done or the node drains.
-func (d *Dispatcher) paced(ctx context.Context, queue string, stay stay, call func() outcome) outcome {
+// claim describes a batch that wants a turn.
+type claim struct {
+	stay stay
+	// With stayUntilWanted, the node offers lease to others from offerAt on.
+	lease   *eventspb.Lease
+	offerAt time.Time
+}
+
+// paced makes a call when its queue's window has room, and repeats it after ErrSaturated. It holds the messages back if
+// they may not stay, after busyTimeout, or once ctx is done or the node drains. The call may leave its turn before it returns.
+func (d *Dispatcher) paced(ctx context.Context, queue string, c claim, call func(leaveTurn func()) outcome) outcome {
 	p := &d.pacers
 	w := p.join(queue)
 	defer p.leave(queue, w)
-	giveUp := time.Now().Add(busyTimeout)
+	patience := busyTimeout
+	if c.stay == stayUntilWanted {
+		patience = math.MaxInt64
+	}
+	giveUp := time.Now().Add(patience)
 	for again := false; ; again = true {
-		if place := p.enter(w, stay, again); place != nil && !d.await(ctx, w, place, giveUp) {
+		if place := p.enter(w, c, again); place != nil && !d.await(ctx, w, place, giveUp) {
 			return outcome{kind: heldBack}
 		}
-		o := call()
-		p.exit(w, stay, &o)
-		if o.saturated == nil || stay == stayNever || !time.Now().Before(giveUp) {
+		var o outcome
+		left := false
+		leave := func() {
+			if !left {
+				left = true
+				p.exit(w, c.stay, &o)
+			}
+		}
+		o = call(leave)
+		leave()
+		if o.saturated == nil || c.stay == stayNever || !time.Now().Before(giveUp) {
 			return o
 		}
 	}
@@ -160,21 +187,26 @@ func (p *pacers) forgetLocked(queue string, w *window) {
 }
 
 // countLeased counts a leased batch until done is called.
-func (p *pacers) countLeased(queue string) (done func()) {
-	return p.count(queue, func(w *window) *int { return &w.leased })
+func (p *pacers) countLeased(work *events.Work) (done func()) {
+	return p.count(work.Queue, func(w *window, n int) {
+		w.leased += n
+		if n > 0 {
+			w.expect(work)
+		}
+	})
 }
 
 // countBusy counts a batch that waits for a busy function until done is called.
 func (p *pacers) countBusy(queue string) (done func()) {
-	return p.count(queue, func(w *window) *int { return &w.busy })
+	return p.count(queue, func(w *window, n int) { w.busy += n })
 }
 
-func (p *pacers) count(queue string, field func(*window) *int) (done func()) {
+func (p *pacers) count(queue string, change func(w *window, n int)) (done func()) {
 	w := p.join(queue)
 	add := func(n int) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		*field(w) += n
+		change(w, n)
 	}
 	add(1)
 	return func() {
@@ -183,35 +215,56 @@ func (p *pacers) count(queue string, field func(*window) *int) (done func()) {
 	}
 }
 
-// holds returns how many batches of each queue the node should hold: those that run, and those that it can
-// start soon. limited reports that some queue has a limit, which may rise without a new lease.
-func (p *pacers) holds() (holds map[string]int32, limited bool) {
+// describe tells a request how many batches of each queue the node should hold: those that run, and those that it can
+// start soon. It reports whether some queue has a limit, which may rise without a new lease.
+func (p *pacers) describe(req *eventspb.LeaseRequest) (limited bool) {
 	rooms := p.askForRoom()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	holds = make(map[string]int32, len(p.windows))
+	req.Hold = make(map[string]int32, len(p.windows))
+	req.Ahead = map[string]int32{}
 	now := time.Now()
 	for queue, w := range p.windows {
 		if w.room == nil && w.waiting.Len() == 0 && now.Sub(w.saturatedAt) >= saturatedFor {
 			w.saturatedAt = time.Time{}
 		}
-		hold := 2*w.leased + firstHold
-		switch {
-		case w.busy > 0:
-			hold = w.running
-			limited = true
-		case !w.saturatedAt.IsZero():
+		if !w.saturatedAt.IsZero() && w.busy == 0 {
 			w.limit = max(w.limit, w.running+rooms[w])
 			p.serveLocked(w)
-			hold = w.limit + w.ahead(now)
-			limited = true
 		}
-		if hold == 0 {
-			hold = -1 // 0 would mean the default
+		hold, ahead := w.hold(now, rooms[w])
+		req.Hold[queue] = int32(cmp.Or(hold, -1)) // 0 would mean the default
+		if ahead > 0 {
+			req.Ahead[queue] = int32(ahead)
 		}
-		holds[queue] = int32(hold)
+		if offer := w.offer(now); offer != nil {
+			req.Offers = append(req.Offers, offer.Value.(*turn).lease)
+		}
+		limited = limited || w.limited()
 	}
-	return holds, limited
+	return limited
+}
+
+// limited reports whether the node wants fewer batches than it could get.
+func (w *window) limited() bool {
+	return w.busy > 0 || !w.saturatedAt.IsZero() || w.payload > 0 || w.storingFull()
+}
+
+// hold returns how many batches the node should hold, and for how many of those it has no room yet.
+func (w *window) hold(now time.Time, room int) (hold, ahead int) {
+	switch {
+	case !w.limited():
+		return 2*w.leased + firstHold, 0
+	case w.busy > 0, w.storingFull():
+		return w.running, 0
+	case w.payload == 0:
+		return w.limit + w.ahead(now), w.ahead(now)
+	case w.room == nil: // no batch has asked to fetch, and perhaps none calls a function
+		return w.leased + 1, 0
+	}
+	placed := w.running + room
+	hold = min(placed+w.fetchAhead(now), w.running+w.waiting.Len()+w.fetchLimit())
+	return hold, max(hold-placed, 0)
 }
 
 // askForRoom returns the node's room for each window that can ask for it. It drops the windows that have expired.
@@ -219,7 +272,7 @@ func (p *pacers) askForRoom() map[*window]int {
 	askers := map[*window]func() int{}
 	p.mu.Lock()
 	for queue, w := range p.windows {
-		if w.room != nil {
+		if w.room != nil && w.limited() {
 			askers[w] = w.room
 		}
 		p.forgetLocked(queue, w)
@@ -243,14 +296,14 @@ func (w *window) ahead(now time.Time) int {
 
 // enter takes a turn and returns nil, or else returns a place in line. A call that was
 // refused goes to the front.
-func (p *pacers) enter(w *window, stay stay, front bool) (place *list.Element) {
+func (p *pacers) enter(w *window, c claim, front bool) (place *list.Element) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if w.saturatedAt.IsZero() || w.running < w.limit {
 		w.running++
 		return nil
 	}
-	t := &turn{granted: make(chan bool, 1), stay: stay}
+	t := &turn{granted: make(chan bool, 1), claim: c}
 	if front {
 		place = w.waiting.PushFront(t)
 	} else {
@@ -267,6 +320,7 @@ func (p *pacers) exit(w *window, stay stay, o *outcome) {
 	defer p.mu.Unlock()
 	now := time.Now()
 	w.running--
+	w.once = stay == stayNever
 	switch {
 	case o.saturated != nil:
 		w.shrinkLocked(now, o.saturated.Room)
@@ -287,7 +341,7 @@ func (w *window) shrinkLocked(now time.Time, room func() int) {
 }
 
 // serveLocked gives out the turns that the window allows, and schedules its growth if calls
-// are still waiting. Each growth also offers a call to the other nodes.
+// are still waiting. A call that may be forwarded thus reaches the other nodes too.
 func (p *pacers) serveLocked(w *window) {
 	for w.running < w.limit && w.waiting.Len() > 0 {
 		w.waiting.Remove(w.waiting.Front()).(*turn).granted <- true

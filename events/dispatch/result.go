@@ -28,11 +28,13 @@ const (
 type Result struct {
 	Function string `json:"function"`
 	// Version is the version that ran last, or 0 if none ran.
-	Version  uint64    `json:"version,omitempty"`
-	Status   string    `json:"status"`
-	Attempts uint32    `json:"attempts"`
-	Accepted time.Time `json:"accepted"`
-	Finished time.Time `json:"finished"`
+	Version  uint64 `json:"version,omitempty"`
+	Status   string `json:"status"`
+	Attempts uint32 `json:"attempts"`
+	// LostNodes counts the deliveries that ended with the loss of their node. They are not among the attempts.
+	LostNodes uint32    `json:"lost_nodes,omitempty"`
+	Accepted  time.Time `json:"accepted"`
+	Finished  time.Time `json:"finished"`
 	// Reason explains why the call did not succeed.
 	Reason string `json:"reason,omitempty"`
 	// Node and Took are the node and duration of the last attempt.
@@ -114,7 +116,7 @@ const maxInlineResult = events.MaxInlineBody / 2
 func resultOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) *Result {
 	m := t.GetMessage()
 	res := &Result{
-		Function: r.Function, Status: StatusFailed, Attempts: o.attempts(t), Reason: o.reason, Node: o.node,
+		Function: r.Function, Status: StatusFailed, Attempts: o.attempts(t), LostNodes: t.GetLost(), Reason: o.reason, Node: o.node,
 		Accepted: time.UnixMilli(m.GetTimeUnixMs()).UTC(), Finished: now.UTC(),
 	}
 	if r.Job {
@@ -147,10 +149,10 @@ const CancelledRetention = 24 * time.Hour
 
 // Cancelled returns the write that records a call as cancelled by a node that does not hold it.
 func Cancelled(r *Rule, m *eventspb.Stored, now time.Time) (*eventspb.Put, error) {
-	d := &eventspb.Delivery{Message: m.GetMessage(), Lease: &eventspb.Lease{Attempt: m.GetAttempt() - 1}}
+	d := &eventspb.Delivery{Message: m.GetMessage(), Lost: m.GetLost(), Lease: &eventspb.Lease{Attempt: m.GetAttempt() - 1}}
 	res := resultOf(r, d, &outcome{kind: cancelled, reason: "it was cancelled"}, now)
 	if m.GetState() == eventspb.State_STATE_LEASED {
-		res.Attempts = m.GetAttempt()
+		res.Attempts++
 		res.Node = m.GetNode()
 	}
 	value, err := json.Marshal(res)

@@ -102,6 +102,10 @@ type Retry struct {
 	MaxAge time.Duration
 }
 
+// MaxLosses is how often a message may lose its node before it is dead-lettered, because it may be what crashes
+// them. Losses do not use up attempts, as in Dask, whose limit is four. Rented machines vanish in waves.
+const MaxLosses = 6
+
 // DefaultRetry returns the default policy for asynchronous calls.
 func DefaultRetry() Retry {
 	return Retry{Attempts: 3, MinBackoff: 10 * time.Second, MaxBackoff: 2 * time.Minute, MaxAge: 6 * time.Hour}

@@ -56,7 +56,7 @@ func (b *batch) settlements(ctx context.Context) []settlement {
 				b.d.log.Warn().Err(err).Str("queue", b.queue).Str("invocation", t.GetMessage().GetId()).Msg("failed to store an event's result or destination record")
 				c = settlement{revoked: t.Revoked, settle: &eventspb.Settle{
 					Lease: t.GetLease(), Verdict: eventspb.Verdict_VERDICT_RETRY, Reason: err.Error(),
-					DelayMs: b.rule.Retry.delay(t.GetLease().GetAttempt()).Milliseconds(),
+					DelayMs: b.rule.Retry.delay(attemptOf(t.Delivery)).Milliseconds(),
 				}}
 			}
 		}
@@ -84,7 +84,7 @@ func (b *batch) verdict(t *eventspb.Delivery, o *outcome) *eventspb.Settle {
 	// The reason may come from the function, so it can be huge or invalid UTF-8.
 	reason := strings.ToValidUTF8(o.reason[:min(len(o.reason), maxReason)], "\uFFFD")
 	s := &eventspb.Settle{Lease: t.GetLease(), Reason: reason, FailedOn: o.node}
-	attempt := t.GetLease().GetAttempt()
+	attempt := attemptOf(t)
 	switch o.kind {
 	case succeeded, cancelled:
 		s.Verdict = eventspb.Verdict_VERDICT_DONE
@@ -97,10 +97,17 @@ func (b *batch) verdict(t *eventspb.Delivery, o *outcome) *eventspb.Settle {
 			s.Verdict = eventspb.Verdict_VERDICT_DEAD
 			o.condition = format.RetriesExhausted
 		}
+	case nodeLost:
+		s.Verdict = eventspb.Verdict_VERDICT_RETRY
+		s.Lost = true
 	case notStarted:
 		s.Verdict = eventspb.Verdict_VERDICT_RELEASE
 		if b.d.draining.Err() == nil { // when draining, let another node take it immediately
-			delay := ReleaseDelay(b.age(t))
+			age := b.age(t)
+			if t.GetLastReason() == "" { // its time in a backlog says nothing, and another node may do better
+				age = 0
+			}
+			delay := ReleaseDelay(age)
 			if o.absent {
 				delay = min(delay, maxAbsentDelay)
 			}

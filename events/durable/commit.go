@@ -164,7 +164,11 @@ func (c *change) txn(blob *eventspb.Put) (*eventspb.Txn, error) {
 	}
 	for _, entry := range c.entries {
 		if op := entry.Operation; op.GetTarget().GetVersion() != 0 && op.Status == Started && op.Held == "" {
-			b.append(ref, events.KindChain, &eventspb.Message{Body: b.encode(&durablepb.Operation{Id: op.Id})})
+			m := &eventspb.Message{Body: b.encode(&durablepb.Operation{Id: op.Id})}
+			if to := op.Target; to.Execution == "" { // any node can start an execution
+				m.Attributes = map[string]string{events.AttrRuns: versionKey(to.App, to.Function, to.Version).String()}
+			}
+			b.append(ref, events.KindChain, m)
 		} else if op.GetHeartbeatMs() != 0 {
 			b.Deletes = append(b.Deletes, &eventspb.Delete{Keyspace: b.keyspace, Key: ref.heartbeats() + op.Id})
 		}
@@ -173,7 +177,8 @@ func (c *change) txn(blob *eventspb.Put) (*eventspb.Txn, error) {
 		b.put(ref.heartbeats()+op.Id, strconv.AppendInt(nil, op.HeartbeatMs, 10))
 	}
 	if c.enqueue {
-		b.append(ref, events.KindRun, &eventspb.Message{Attributes: map[string]string{attrGeneration: generation(h)}})
+		runs := versionKey(h.App, h.Function, h.Version).String()
+		b.append(ref, events.KindRun, &eventspb.Message{Attributes: map[string]string{attrGeneration: generation(h), events.AttrRuns: runs}})
 	}
 	if c.settle != nil {
 		b.Settles = append(b.Settles, c.settle)

@@ -56,7 +56,7 @@ type Config struct {
 	Broker  Broker
 	Blobs   Blobs
 	Control Control
-	Invoker dispatch.Invoker
+	Invoker dispatch.Deliverer
 	Dates   clock.Dates
 	Room    events.Room
 	// Permit returns an error unless a version may invoke a function.

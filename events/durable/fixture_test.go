@@ -84,7 +84,7 @@ func simulate(t *testing.T, test func(*fixture)) {
 	t.Parallel()
 	testenv.FakeTime(t, func(t *testing.T) {
 		f := &fixture{T: t, cluster: control{statetest.New(t)}, calls: make(chan *invocation)}
-		f.cluster.Node("n1")
+		f.cluster.Node("solo") // as eventstest calls its node
 		f.deploy("order")
 		f.deploy("child")
 		f.cluster.Deploy("shop", "plain", nil)

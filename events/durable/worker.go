@@ -178,6 +178,8 @@ func (w *worker) newCall(h *durablepb.Execution, to *durablepb.Target, body []by
 	call := plugins.NewCall(w.requestID, to.App, to.Function, "application/json", body)
 	call.Qualifier = strconv.FormatUint(to.Version, 10)
 	call.Queue = w.task.GetLease().GetQueue()
+	// A repair may have changed the version since the message was placed.
+	call.Leased = w.task.GetMessage().GetAttributes()[events.AttrRuns] == versionKey(to.App, to.Function, to.Version).String()
 	call.Earlier = w.task.GetLease().GetAttempt() - 1
 	call.Trace = h.Trace
 	call.Caller = h.Caller

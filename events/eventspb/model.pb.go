@@ -35,7 +35,7 @@ const (
 	Verdict_VERDICT_UNSPECIFIED Verdict = 0
 	// The message was processed and is removed.
 	Verdict_VERDICT_DONE Verdict = 1
-	// Redeliver as the next attempt, after the given delay.
+	// Redeliver with the next Lease.attempt, after the given delay.
 	Verdict_VERDICT_RETRY Verdict = 2
 	// Redeliver without counting an attempt.
 	Verdict_VERDICT_RELEASE Verdict = 3
@@ -795,7 +795,7 @@ type Settle struct {
 	// Why the message was not processed. A release without a reason keeps the previous
 	// one.
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
-	// The lease expired or its node was lost. Only the leader sets this.
+	// The lease expired, or the call's node was lost. The retry then uses up no attempt; see Delivery.lost.
 	Lost bool `protobuf:"varint,5,opt,name=lost,proto3" json:"lost,omitempty"`
 	// The node on which the call failed, if known. A release without one keeps the previous one.
 	FailedOn      string `protobuf:"bytes,6,opt,name=failed_on,json=failedOn,proto3" json:"failed_on,omitempty"`
@@ -886,6 +886,8 @@ type Delivery struct {
 	LastReason string `protobuf:"bytes,4,opt,name=last_reason,json=lastReason,proto3" json:"last_reason,omitempty"`
 	// The node on which the previous attempt failed, if known.
 	FailedOn string `protobuf:"bytes,6,opt,name=failed_on,json=failedOn,proto3" json:"failed_on,omitempty"`
+	// How many of the earlier deliveries were lost with their nodes. Lease.attempt counts those too.
+	Lost uint32 `protobuf:"varint,7,opt,name=lost,proto3" json:"lost,omitempty"`
 	// The time since an event's first delivery, once that has failed. Before that, and for
 	// asynchronous calls, the time since the message was accepted or redriven.
 	AgeMs int64 `protobuf:"varint,5,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
@@ -960,6 +962,13 @@ func (x *Delivery) GetFailedOn() string {
 	return ""
 }
 
+func (x *Delivery) GetLost() uint32 {
+	if x != nil {
+		return x.Lost
+	}
+	return 0
+}
+
 func (x *Delivery) GetAgeMs() int64 {
 	if x != nil {
 		return x.AgeMs
@@ -976,9 +985,11 @@ func (x *Delivery) GetPosition() uint64 {
 
 // Batch is an ordered group of deliveries from one queue.
 type Batch struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Queue         string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
-	Deliveries    []*Delivery            `protobuf:"bytes,2,rep,name=deliveries,proto3" json:"deliveries,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Queue      string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
+	Deliveries []*Delivery            `protobuf:"bytes,2,rep,name=deliveries,proto3" json:"deliveries,omitempty"`
+	// Instead of deliveries: another node has room for what this one offers, so it should release that.
+	Wanted        bool `protobuf:"varint,3,opt,name=wanted,proto3" json:"wanted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1025,6 +1036,13 @@ func (x *Batch) GetDeliveries() []*Delivery {
 		return x.Deliveries
 	}
 	return nil
+}
+
+func (x *Batch) GetWanted() bool {
+	if x != nil {
+		return x.Wanted
+	}
+	return false
 }
 
 // Record is a message in a stream.
@@ -2957,7 +2975,7 @@ type Stored struct {
 	Reason string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The node that holds the lease, if any.
 	Node string `protobuf:"bytes,8,opt,name=node,proto3" json:"node,omitempty"`
-	// The number of consecutive leases that were lost.
+	// How many of the earlier deliveries were lost with their nodes.
 	Lost uint32 `protobuf:"varint,9,opt,name=lost,proto3" json:"lost,omitempty"`
 	// The node on which the last attempt failed, if known.
 	FailedOn string `protobuf:"bytes,12,opt,name=failed_on,json=failedOn,proto3" json:"failed_on,omitempty"`
@@ -3159,21 +3177,23 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\bdelay_ms\x18\x03 \x01(\x03R\adelayMs\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x12\n" +
 	"\x04lost\x18\x05 \x01(\bR\x04lost\x12\x1b\n" +
-	"\tfailed_on\x18\x06 \x01(\tR\bfailedOn\"\xf8\x01\n" +
+	"\tfailed_on\x18\x06 \x01(\tR\bfailedOn\"\x8c\x02\n" +
 	"\bDelivery\x12,\n" +
 	"\x05lease\x18\x01 \x01(\v2\x16.covey.events.v1.LeaseR\x05lease\x122\n" +
 	"\amessage\x18\x02 \x01(\v2\x18.covey.events.v1.MessageR\amessage\x12\x19\n" +
 	"\blease_ms\x18\x03 \x01(\x03R\aleaseMs\x12\x1f\n" +
 	"\vlast_reason\x18\x04 \x01(\tR\n" +
 	"lastReason\x12\x1b\n" +
-	"\tfailed_on\x18\x06 \x01(\tR\bfailedOn\x12\x15\n" +
+	"\tfailed_on\x18\x06 \x01(\tR\bfailedOn\x12\x12\n" +
+	"\x04lost\x18\a \x01(\rR\x04lost\x12\x15\n" +
 	"\x06age_ms\x18\x05 \x01(\x03R\x05ageMs\x12\x1a\n" +
-	"\bposition\x18x \x01(\x04R\bposition\"X\n" +
+	"\bposition\x18x \x01(\x04R\bposition\"p\n" +
 	"\x05Batch\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x129\n" +
 	"\n" +
 	"deliveries\x18\x02 \x03(\v2\x19.covey.events.v1.DeliveryR\n" +
-	"deliveries\"X\n" +
+	"deliveries\x12\x16\n" +
+	"\x06wanted\x18\x03 \x01(\bR\x06wanted\"X\n" +
 	"\x06Record\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x122\n" +
 	"\amessage\x18\x02 \x01(\v2\x18.covey.events.v1.MessageR\amessage\"\xeb\x01\n" +

@@ -343,7 +343,12 @@ type LeaseRequest struct {
 	// A negative number means none.
 	Hold map[string]int32 `protobuf:"bytes,7,rep,name=hold,proto3" json:"hold,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// The same for the queues that hold lacks; 0 means no limit.
-	DefaultHold   int32 `protobuf:"varint,8,opt,name=default_hold,json=defaultHold,proto3" json:"default_hold,omitempty"`
+	DefaultHold int32 `protobuf:"varint,8,opt,name=default_hold,json=defaultHold,proto3" json:"default_hold,omitempty"`
+	// How many of hold the node wants only in advance, because it has no room to begin them yet.
+	// With default_hold, that is all but the first.
+	Ahead map[string]int32 `protobuf:"bytes,9,rep,name=ahead,proto3" json:"ahead,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// Leases whose payloads the node has fetched, and that wait there for room. See Batch.wanted.
+	Offers        []*Lease `protobuf:"bytes,10,rep,name=offers,proto3" json:"offers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -434,6 +439,20 @@ func (x *LeaseRequest) GetDefaultHold() int32 {
 	return 0
 }
 
+func (x *LeaseRequest) GetAhead() map[string]int32 {
+	if x != nil {
+		return x.Ahead
+	}
+	return nil
+}
+
+func (x *LeaseRequest) GetOffers() []*Lease {
+	if x != nil {
+		return x.Offers
+	}
+	return nil
+}
+
 type LeaseResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Batches []*Batch               `protobuf:"bytes,1,rep,name=batches,proto3" json:"batches,omitempty"`
@@ -504,7 +523,9 @@ type RenewRequest struct {
 	// A LeaseRequest whose response the node will not read. The leader takes its leases back.
 	Abandoned uint64 `protobuf:"varint,3,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
 	// Respond only once the live nodes have reported their leases to this leader.
-	AfterReports  bool `protobuf:"varint,4,opt,name=after_reports,json=afterReports,proto3" json:"after_reports,omitempty"`
+	AfterReports bool `protobuf:"varint,4,opt,name=after_reports,json=afterReports,proto3" json:"after_reports,omitempty"`
+	// Leases whose calls have ended. They no longer count towards LeaseRequest.hold.
+	Vacated       []*Lease `protobuf:"bytes,5,rep,name=vacated,proto3" json:"vacated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -565,6 +586,13 @@ func (x *RenewRequest) GetAfterReports() bool {
 		return x.AfterReports
 	}
 	return false
+}
+
+func (x *RenewRequest) GetVacated() []*Lease {
+	if x != nil {
+		return x.Vacated
+	}
+	return nil
 }
 
 type RenewResponse struct {
@@ -2098,7 +2126,7 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\x04code\x18\x01 \x01(\x0e2\x1c.covey.events.v1.RefusalCodeR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x1c\n" +
 	"\tcondition\x18\x03 \x01(\x05R\tcondition\x12)\n" +
-	"\x04item\x18\x04 \x01(\v2\x15.covey.events.v1.ItemR\x04item\"\xad\x02\n" +
+	"\x04item\x18\x04 \x01(\v2\x15.covey.events.v1.ItemR\x04item\"\xd7\x03\n" +
 	"\fLeaseRequest\x12\x10\n" +
 	"\x03max\x18\x01 \x01(\x05R\x03max\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x17\n" +
@@ -2107,19 +2135,27 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\abatches\x18\x05 \x01(\x05R\abatches\x12\x0e\n" +
 	"\x02id\x18\x06 \x01(\x04R\x02id\x12;\n" +
 	"\x04hold\x18\a \x03(\v2'.covey.events.v1.LeaseRequest.HoldEntryR\x04hold\x12!\n" +
-	"\fdefault_hold\x18\b \x01(\x05R\vdefaultHold\x1a7\n" +
+	"\fdefault_hold\x18\b \x01(\x05R\vdefaultHold\x12>\n" +
+	"\x05ahead\x18\t \x03(\v2(.covey.events.v1.LeaseRequest.AheadEntryR\x05ahead\x12.\n" +
+	"\x06offers\x18\n" +
+	" \x03(\v2\x16.covey.events.v1.LeaseR\x06offers\x1a7\n" +
 	"\tHoldEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x05R\x05value:\x028\x01\x1a8\n" +
+	"\n" +
+	"AheadEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x05R\x05value:\x028\x01\"r\n" +
 	"\rLeaseResponse\x120\n" +
 	"\abatches\x18\x01 \x03(\v2\x16.covey.events.v1.BatchR\abatches\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1b\n" +
-	"\twaited_ms\x18\x03 \x01(\x03R\bwaitedMs\"\x9c\x01\n" +
+	"\twaited_ms\x18\x03 \x01(\x03R\bwaitedMs\"\xce\x01\n" +
 	"\fRenewRequest\x12.\n" +
 	"\x06leases\x18\x01 \x03(\v2\x16.covey.events.v1.LeaseR\x06leases\x12\x19\n" +
 	"\blease_ms\x18\x02 \x01(\x03R\aleaseMs\x12\x1c\n" +
 	"\tabandoned\x18\x03 \x01(\x04R\tabandoned\x12#\n" +
-	"\rafter_reports\x18\x04 \x01(\bR\fafterReports\"q\n" +
+	"\rafter_reports\x18\x04 \x01(\bR\fafterReports\x120\n" +
+	"\avacated\x18\x05 \x03(\v2\x16.covey.events.v1.LeaseR\avacated\"q\n" +
 	"\rRenewResponse\x12*\n" +
 	"\x04lost\x18\x01 \x03(\v2\x16.covey.events.v1.LeaseR\x04lost\x124\n" +
 	"\tcancelled\x18\x02 \x03(\v2\x16.covey.events.v1.LeaseR\tcancelled\"\x88\x01\n" +
@@ -2259,7 +2295,7 @@ func file_events_eventspb_service_proto_rawDescGZIP() []byte {
 }
 
 var file_events_eventspb_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_events_eventspb_service_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_events_eventspb_service_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_events_eventspb_service_proto_goTypes = []any{
 	(RefusalCode)(0),          // 0: covey.events.v1.RefusalCode
 	(*CommitRequest)(nil),     // 1: covey.events.v1.CommitRequest
@@ -2296,77 +2332,81 @@ var file_events_eventspb_service_proto_goTypes = []any{
 	(*CopyRequest)(nil),       // 32: covey.events.v1.CopyRequest
 	(*CopyResponse)(nil),      // 33: covey.events.v1.CopyResponse
 	nil,                       // 34: covey.events.v1.LeaseRequest.HoldEntry
-	nil,                       // 35: covey.events.v1.InspectResponse.SizesEntry
-	(*Txn)(nil),               // 36: covey.events.v1.Txn
-	(*Outcome)(nil),           // 37: covey.events.v1.Outcome
-	(*Item)(nil),              // 38: covey.events.v1.Item
-	(*Batch)(nil),             // 39: covey.events.v1.Batch
+	nil,                       // 35: covey.events.v1.LeaseRequest.AheadEntry
+	nil,                       // 36: covey.events.v1.InspectResponse.SizesEntry
+	(*Txn)(nil),               // 37: covey.events.v1.Txn
+	(*Outcome)(nil),           // 38: covey.events.v1.Outcome
+	(*Item)(nil),              // 39: covey.events.v1.Item
 	(*Lease)(nil),             // 40: covey.events.v1.Lease
-	(*Record)(nil),            // 41: covey.events.v1.Record
-	(*QueueInfo)(nil),         // 42: covey.events.v1.QueueInfo
-	(*StreamInfo)(nil),        // 43: covey.events.v1.StreamInfo
-	(*Stored)(nil),            // 44: covey.events.v1.Stored
-	(*Referrer)(nil),          // 45: covey.events.v1.Referrer
+	(*Batch)(nil),             // 41: covey.events.v1.Batch
+	(*Record)(nil),            // 42: covey.events.v1.Record
+	(*QueueInfo)(nil),         // 43: covey.events.v1.QueueInfo
+	(*StreamInfo)(nil),        // 44: covey.events.v1.StreamInfo
+	(*Stored)(nil),            // 45: covey.events.v1.Stored
+	(*Referrer)(nil),          // 46: covey.events.v1.Referrer
 }
 var file_events_eventspb_service_proto_depIdxs = []int32{
-	36, // 0: covey.events.v1.CommitRequest.txns:type_name -> covey.events.v1.Txn
+	37, // 0: covey.events.v1.CommitRequest.txns:type_name -> covey.events.v1.Txn
 	3,  // 1: covey.events.v1.CommitResponse.results:type_name -> covey.events.v1.TxnResult
-	37, // 2: covey.events.v1.TxnResult.outcome:type_name -> covey.events.v1.Outcome
+	38, // 2: covey.events.v1.TxnResult.outcome:type_name -> covey.events.v1.Outcome
 	4,  // 3: covey.events.v1.TxnResult.refusal:type_name -> covey.events.v1.Refusal
 	0,  // 4: covey.events.v1.Refusal.code:type_name -> covey.events.v1.RefusalCode
-	38, // 5: covey.events.v1.Refusal.item:type_name -> covey.events.v1.Item
+	39, // 5: covey.events.v1.Refusal.item:type_name -> covey.events.v1.Item
 	34, // 6: covey.events.v1.LeaseRequest.hold:type_name -> covey.events.v1.LeaseRequest.HoldEntry
-	39, // 7: covey.events.v1.LeaseResponse.batches:type_name -> covey.events.v1.Batch
-	40, // 8: covey.events.v1.RenewRequest.leases:type_name -> covey.events.v1.Lease
-	40, // 9: covey.events.v1.RenewResponse.lost:type_name -> covey.events.v1.Lease
-	40, // 10: covey.events.v1.RenewResponse.cancelled:type_name -> covey.events.v1.Lease
-	41, // 11: covey.events.v1.ReadResponse.records:type_name -> covey.events.v1.Record
-	14, // 12: covey.events.v1.GetRequest.names:type_name -> covey.events.v1.ItemName
-	38, // 13: covey.events.v1.GetResponse.item:type_name -> covey.events.v1.Item
-	38, // 14: covey.events.v1.GetResponse.items:type_name -> covey.events.v1.Item
-	38, // 15: covey.events.v1.RangeResponse.items:type_name -> covey.events.v1.Item
-	19, // 16: covey.events.v1.InspectRequest.upcoming:type_name -> covey.events.v1.Upcoming
-	42, // 17: covey.events.v1.InspectResponse.queues:type_name -> covey.events.v1.QueueInfo
-	43, // 18: covey.events.v1.InspectResponse.streams:type_name -> covey.events.v1.StreamInfo
-	35, // 19: covey.events.v1.InspectResponse.sizes:type_name -> covey.events.v1.InspectResponse.SizesEntry
-	44, // 20: covey.events.v1.BrowseResponse.messages:type_name -> covey.events.v1.Stored
-	44, // 21: covey.events.v1.CancelResponse.message:type_name -> covey.events.v1.Stored
-	27, // 22: covey.events.v1.HoldingResponse.held:type_name -> covey.events.v1.Held
-	40, // 23: covey.events.v1.Held.lease:type_name -> covey.events.v1.Lease
-	45, // 24: covey.events.v1.ReferrersResponse.referrers:type_name -> covey.events.v1.Referrer
-	1,  // 25: covey.events.v1.Events.Commit:input_type -> covey.events.v1.CommitRequest
-	5,  // 26: covey.events.v1.Events.Lease:input_type -> covey.events.v1.LeaseRequest
-	7,  // 27: covey.events.v1.Events.Renew:input_type -> covey.events.v1.RenewRequest
-	9,  // 28: covey.events.v1.Events.Read:input_type -> covey.events.v1.ReadRequest
-	11, // 29: covey.events.v1.Events.Get:input_type -> covey.events.v1.GetRequest
-	12, // 30: covey.events.v1.Events.EndTurn:input_type -> covey.events.v1.EndTurnRequest
-	16, // 31: covey.events.v1.Events.Range:input_type -> covey.events.v1.RangeRequest
-	18, // 32: covey.events.v1.Events.Inspect:input_type -> covey.events.v1.InspectRequest
-	21, // 33: covey.events.v1.Events.Browse:input_type -> covey.events.v1.BrowseRequest
-	23, // 34: covey.events.v1.Events.Cancel:input_type -> covey.events.v1.CancelRequest
-	25, // 35: covey.events.v1.Events.Holding:input_type -> covey.events.v1.HoldingRequest
-	28, // 36: covey.events.v1.Events.Blobs:input_type -> covey.events.v1.BlobsRequest
-	30, // 37: covey.events.v1.Events.Referrers:input_type -> covey.events.v1.ReferrersRequest
-	32, // 38: covey.events.v1.Copies.Copy:input_type -> covey.events.v1.CopyRequest
-	2,  // 39: covey.events.v1.Events.Commit:output_type -> covey.events.v1.CommitResponse
-	6,  // 40: covey.events.v1.Events.Lease:output_type -> covey.events.v1.LeaseResponse
-	8,  // 41: covey.events.v1.Events.Renew:output_type -> covey.events.v1.RenewResponse
-	10, // 42: covey.events.v1.Events.Read:output_type -> covey.events.v1.ReadResponse
-	15, // 43: covey.events.v1.Events.Get:output_type -> covey.events.v1.GetResponse
-	13, // 44: covey.events.v1.Events.EndTurn:output_type -> covey.events.v1.EndTurnResponse
-	17, // 45: covey.events.v1.Events.Range:output_type -> covey.events.v1.RangeResponse
-	20, // 46: covey.events.v1.Events.Inspect:output_type -> covey.events.v1.InspectResponse
-	22, // 47: covey.events.v1.Events.Browse:output_type -> covey.events.v1.BrowseResponse
-	24, // 48: covey.events.v1.Events.Cancel:output_type -> covey.events.v1.CancelResponse
-	26, // 49: covey.events.v1.Events.Holding:output_type -> covey.events.v1.HoldingResponse
-	29, // 50: covey.events.v1.Events.Blobs:output_type -> covey.events.v1.BlobsResponse
-	31, // 51: covey.events.v1.Events.Referrers:output_type -> covey.events.v1.ReferrersResponse
-	33, // 52: covey.events.v1.Copies.Copy:output_type -> covey.events.v1.CopyResponse
-	39, // [39:53] is the sub-list for method output_type
-	25, // [25:39] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	35, // 7: covey.events.v1.LeaseRequest.ahead:type_name -> covey.events.v1.LeaseRequest.AheadEntry
+	40, // 8: covey.events.v1.LeaseRequest.offers:type_name -> covey.events.v1.Lease
+	41, // 9: covey.events.v1.LeaseResponse.batches:type_name -> covey.events.v1.Batch
+	40, // 10: covey.events.v1.RenewRequest.leases:type_name -> covey.events.v1.Lease
+	40, // 11: covey.events.v1.RenewRequest.vacated:type_name -> covey.events.v1.Lease
+	40, // 12: covey.events.v1.RenewResponse.lost:type_name -> covey.events.v1.Lease
+	40, // 13: covey.events.v1.RenewResponse.cancelled:type_name -> covey.events.v1.Lease
+	42, // 14: covey.events.v1.ReadResponse.records:type_name -> covey.events.v1.Record
+	14, // 15: covey.events.v1.GetRequest.names:type_name -> covey.events.v1.ItemName
+	39, // 16: covey.events.v1.GetResponse.item:type_name -> covey.events.v1.Item
+	39, // 17: covey.events.v1.GetResponse.items:type_name -> covey.events.v1.Item
+	39, // 18: covey.events.v1.RangeResponse.items:type_name -> covey.events.v1.Item
+	19, // 19: covey.events.v1.InspectRequest.upcoming:type_name -> covey.events.v1.Upcoming
+	43, // 20: covey.events.v1.InspectResponse.queues:type_name -> covey.events.v1.QueueInfo
+	44, // 21: covey.events.v1.InspectResponse.streams:type_name -> covey.events.v1.StreamInfo
+	36, // 22: covey.events.v1.InspectResponse.sizes:type_name -> covey.events.v1.InspectResponse.SizesEntry
+	45, // 23: covey.events.v1.BrowseResponse.messages:type_name -> covey.events.v1.Stored
+	45, // 24: covey.events.v1.CancelResponse.message:type_name -> covey.events.v1.Stored
+	27, // 25: covey.events.v1.HoldingResponse.held:type_name -> covey.events.v1.Held
+	40, // 26: covey.events.v1.Held.lease:type_name -> covey.events.v1.Lease
+	46, // 27: covey.events.v1.ReferrersResponse.referrers:type_name -> covey.events.v1.Referrer
+	1,  // 28: covey.events.v1.Events.Commit:input_type -> covey.events.v1.CommitRequest
+	5,  // 29: covey.events.v1.Events.Lease:input_type -> covey.events.v1.LeaseRequest
+	7,  // 30: covey.events.v1.Events.Renew:input_type -> covey.events.v1.RenewRequest
+	9,  // 31: covey.events.v1.Events.Read:input_type -> covey.events.v1.ReadRequest
+	11, // 32: covey.events.v1.Events.Get:input_type -> covey.events.v1.GetRequest
+	12, // 33: covey.events.v1.Events.EndTurn:input_type -> covey.events.v1.EndTurnRequest
+	16, // 34: covey.events.v1.Events.Range:input_type -> covey.events.v1.RangeRequest
+	18, // 35: covey.events.v1.Events.Inspect:input_type -> covey.events.v1.InspectRequest
+	21, // 36: covey.events.v1.Events.Browse:input_type -> covey.events.v1.BrowseRequest
+	23, // 37: covey.events.v1.Events.Cancel:input_type -> covey.events.v1.CancelRequest
+	25, // 38: covey.events.v1.Events.Holding:input_type -> covey.events.v1.HoldingRequest
+	28, // 39: covey.events.v1.Events.Blobs:input_type -> covey.events.v1.BlobsRequest
+	30, // 40: covey.events.v1.Events.Referrers:input_type -> covey.events.v1.ReferrersRequest
+	32, // 41: covey.events.v1.Copies.Copy:input_type -> covey.events.v1.CopyRequest
+	2,  // 42: covey.events.v1.Events.Commit:output_type -> covey.events.v1.CommitResponse
+	6,  // 43: covey.events.v1.Events.Lease:output_type -> covey.events.v1.LeaseResponse
+	8,  // 44: covey.events.v1.Events.Renew:output_type -> covey.events.v1.RenewResponse
+	10, // 45: covey.events.v1.Events.Read:output_type -> covey.events.v1.ReadResponse
+	15, // 46: covey.events.v1.Events.Get:output_type -> covey.events.v1.GetResponse
+	13, // 47: covey.events.v1.Events.EndTurn:output_type -> covey.events.v1.EndTurnResponse
+	17, // 48: covey.events.v1.Events.Range:output_type -> covey.events.v1.RangeResponse
+	20, // 49: covey.events.v1.Events.Inspect:output_type -> covey.events.v1.InspectResponse
+	22, // 50: covey.events.v1.Events.Browse:output_type -> covey.events.v1.BrowseResponse
+	24, // 51: covey.events.v1.Events.Cancel:output_type -> covey.events.v1.CancelResponse
+	26, // 52: covey.events.v1.Events.Holding:output_type -> covey.events.v1.HoldingResponse
+	29, // 53: covey.events.v1.Events.Blobs:output_type -> covey.events.v1.BlobsResponse
+	31, // 54: covey.events.v1.Events.Referrers:output_type -> covey.events.v1.ReferrersResponse
+	33, // 55: covey.events.v1.Copies.Copy:output_type -> covey.events.v1.CopyResponse
+	42, // [42:56] is the sub-list for method output_type
+	28, // [28:42] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_events_eventspb_service_proto_init() }
@@ -2385,7 +2425,7 @@ func file_events_eventspb_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_events_eventspb_service_proto_rawDesc), len(file_events_eventspb_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   35,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

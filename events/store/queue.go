@@ -68,8 +68,6 @@ func (w *writeTxn) settle(s *eventspb.Settle, c leasedMessage) {
 		h.FailedOn = cmp.Or(s.GetFailedOn(), h.GetFailedOn())
 		if s.GetLost() {
 			h.Lost++
-		} else {
-			h.Lost = 0 // only consecutive losses count
 		}
 		w.postpone(q.GetWaiting(), seq, h, msg, s.GetDelayMs())
 	case eventspb.Verdict_VERDICT_RELEASE:

@@ -13,8 +13,12 @@ import (
 
 // durablePolicy returns the policy for one of a durable function's own queues. Losing a message
 // would strand its execution, so none runs out of attempts.
-func durablePolicy(view *state.View, kind events.Kind, app, function string) events.Policy {
+func (b *Bindings) durablePolicy(view *state.View, kind events.Kind, app, function string) events.Policy {
 	p := events.Policy{Serve: true, Attempts: math.MaxInt, MaxInFlight: max(view.MemberCount(), 1) * forwardsPerNode}
+	if kind != events.KindTimer {
+		p.Place = b.placeDurable
+		p.Mixed = true
+	}
 	if kind == events.KindRun {
 		p.MaxInFlight = defaultInFlight(view, &clusterpb.Trigger{App: app, Function: function})
 	}

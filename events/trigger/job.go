@@ -33,27 +33,20 @@ func (b *Bindings) jobPolicy(view *state.View, t *clusterpb.Trigger, p *events.P
 	}
 	p.Batch = 1
 	p.Window = 0
-	p.Slots = func(node string) int { return jobSlots(b.view(), v, state.NodeID(node)) }
+	p.Slots = b.placement(v).Slots
 	if limit := int(v.Config.GetMaxInstances()); limit > 0 { // it also counts the jobs of older versions
 		p.MaxInFlight = min(p.MaxInFlight, limit)
 	}
 }
 
-// jobSlots returns how many jobs of a version fit on a node. A job runs on the node that
-// leases it, so this decides its placement.
-func jobSlots(view *state.View, v *state.Version, node state.NodeID) int {
-	m := view.Member(node)
-	share, assigned := view.Share(v.Key, node)
-	unavailable := m == nil || m.Draining
-	if unavailable || !assigned || !m.Eligible(v.Config) {
-		return 0
-	}
+// jobSlots returns how many jobs of a version fit on a member that may run it.
+func jobSlots(view *state.View, v *state.Version, m *state.Member) int {
 	slots := int(min(max(m.MemoryBytes/v.Config.GetMemoryBytes(), 1), maxJobsPerNode))
-	if share.Max > 0 {
+	if share, _ := view.Share(v.Key, m.ID); share.Max > 0 {
 		slots = min(slots, share.Max)
 	}
 	if v.Config.GetMaxConcurrency() > 0 {
-		slots = min(slots, view.Reservation(v.Key.FunctionKey()).Of(node).Share)
+		slots = min(slots, view.Reservation(v.Key.FunctionKey()).Of(m.ID).Share)
 	}
 	return slots
 }

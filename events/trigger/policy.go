@@ -36,7 +36,7 @@ func (b *Bindings) Policy(name string) events.Policy {
 	if err != nil {
 		return events.Policy{}
 	} else if kind.Durable() {
-		return durablePolicy(view, kind, app, rest)
+		return b.durablePolicy(view, kind, app, rest)
 	}
 	if events.OwnershipOf(view, name).Lacking() {
 		return events.Policy{Unknown: true}
@@ -75,7 +75,7 @@ func (b *Bindings) queue(view *state.View, kind events.Kind, key state.SourceKey
 	p.Batch = int(t.GetBatch())
 	p.Window = millis(t.GetWindowMs())
 	p.MaxInFlight = int(t.GetMaxConcurrency())
-	p.Attempts = int(t.GetRetry().GetAttempts()) + spareAttempts
+	p.Attempts = max(int(t.GetRetry().GetAttempts()), dispatch.MaxLosses) + spareAttempts
 	if p.MaxInFlight == 0 {
 		p.MaxInFlight = defaultInFlight(view, t)
 	}
@@ -88,6 +88,7 @@ func (b *Bindings) queue(view *state.View, kind events.Kind, key state.SourceKey
 		p.Window = 0
 	}
 	b.jobPolicy(view, t, &p)
+	b.placePolicy(view, t, compiled.rule, &p)
 	if awaitsNode(view, t) {
 		p.Slots = func(string) int { return 0 }
 	}

@@ -192,3 +192,9 @@ func TestASendersContentTypeDoesNotMakeAChange(t *testing.T) {
 		t.Errorf("got %s", call.Body)
 	}
 }
+
+func (*recorder) Room(*plugins.Call) func() int { return func() int { return 1000 } }
+
+func (*recorder) Fetch(_ context.Context, req *plugins.Call) (*plugins.Input, func(), error) {
+	return req.Input, func() {}, nil
+}

@@ -19,42 +19,45 @@ import (
 // inputMount is where an instance with namespaces sees that directory. Images and bases keep /dev.
 const inputMount = "/dev/payloads"
 
-// CreateInput creates an empty file on the node's disk, which the instance can read at path. That ends in name, a local
-// path. The file does not count towards the instance's limits. The caller closes it, and calls RemoveInput. If the instance exits
-// first, the file is removed with it.
-func (p *Process) CreateInput(name string) (_ *os.File, path string, err error) {
+// CreateInput creates an empty file on the node's disk, which no instance can read before [Process.LinkInput]. The
+// caller closes and removes it.
+func (s *Sandbox) CreateInput() (*os.File, error) {
+	dir := filepath.Join(s.inputRoot, "fetched")
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, err
+	}
+	return os.OpenFile(filepath.Join(dir, rand.Text()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o444)
+}
+
+// LinkInput lets the instance read a file of [Sandbox.CreateInput] at path, which ends in name, a local path. The
+// file does not count towards the instance's limits. unlink ends that, as does the instance's exit.
+func (p *Process) LinkInput(file, name string) (path string, unlink func(), err error) {
 	if p.jail.inputs == "" {
-		return nil, "", errors.New("the disk was full or failing when the instance started")
+		return "", nil, errors.New("the disk was full or failing when the instance started")
 	}
 	if !filepath.IsLocal(name) {
-		return nil, "", fmt.Errorf("%q cannot name a payload", name)
+		return "", nil, fmt.Errorf("%q cannot name a payload", name)
 	}
 	top := rand.Text()
+	unlink = func() { _ = filetree.Remove(filepath.Join(p.jail.inputs, top)) } // what is left goes with the instance
 	name = filepath.Join(top, name)
 	dir := p.jail.inputs
 	for part := range strings.SplitSeq(filepath.Dir(name), "/") { // MkdirAll would restore a jail that is gone
 		dir = filepath.Join(dir, part)
 		err = errors.Join(os.Mkdir(dir, 0o700), os.Chmod(dir, 0o755))
 	}
-	var f *os.File
+	path = filepath.Join(p.jail.inputs, name)
 	if err == nil {
-		f, err = os.OpenFile(filepath.Join(p.jail.inputs, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o444)
+		err = os.Link(file, path)
 	}
 	if err != nil {
-		_ = filetree.Remove(filepath.Join(p.jail.inputs, top)) // the other error says more
-		return nil, "", err
+		unlink()
+		return "", nil, err
 	}
 	if p.sandbox.mode.namespaces {
-		return f, filepath.Join(inputMount, name), nil
+		path = filepath.Join(inputMount, name)
 	}
-	return f, f.Name(), nil
-}
-
-// RemoveInput deletes a file of CreateInput, with the folders that its name has needed.
-func (p *Process) RemoveInput(f *os.File) {
-	below := strings.TrimPrefix(f.Name(), p.jail.inputs+"/")
-	top, _, _ := strings.Cut(below, "/")
-	_ = filetree.Remove(filepath.Join(p.jail.inputs, top)) // what is left goes with the instance
+	return path, unlink, nil
 }
 
 // inputsPattern matches the parent of the jails' directories, if that is outside the data directory.

@@ -26,7 +26,7 @@ func childInput() {
 
 func writeInput(t *testing.T, c *child, text string) (outside, inside string) {
 	t.Helper()
-	f, inside, err := c.CreateInput("2023/01.csv")
+	f, err := c.sandbox.CreateInput()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,12 @@ func writeInput(t *testing.T, c *child, text string) (outside, inside string) {
 	if err := errors.Join(err, f.Close()); err != nil {
 		t.Fatal(err)
 	}
-	return f.Name(), inside
+	inside, _, err = c.LinkInput(f.Name(), "2023/01.csv")
+	if err != nil {
+		t.Fatal(err)
+	}
+	links, _ := filepath.Glob(filepath.Join(c.jail.inputs, "*", "2023", "01.csv"))
+	return links[0], inside
 }
 
 func TestModesShowAnInstanceOnlyItsOwnInputs(t *testing.T) {
@@ -61,7 +66,7 @@ func TestModesShowAnInstanceOnlyItsOwnInputs(t *testing.T) {
 		if _, err := os.Stat(filepath.Dir(outside)); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("the payload outlives its instance: %v", err)
 		}
-		if _, _, err := c.CreateInput("2023/01.csv"); err == nil {
+		if _, _, err := c.LinkInput(otherOutside, "2023/01.csv"); err == nil {
 			t.Error("an instance that has exited got a payload")
 		}
 	})

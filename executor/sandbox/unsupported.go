@@ -168,7 +168,7 @@ func (*Process) Waited() (total, longest time.Duration) { return 0, 0 }
 func (*Sandbox) AvailableCPU() (time.Duration, bool) { return 0, false }
 
 // CreateInput returns ErrUnsupported.
-func (*Process) CreateInput(string) (*os.File, string, error) { return nil, "", ErrUnsupported }
+func (*Sandbox) CreateInput() (*os.File, error) { return nil, ErrUnsupported }
 
-// RemoveInput does nothing.
-func (*Process) RemoveInput(*os.File) {}
+// LinkInput returns ErrUnsupported.
+func (*Process) LinkInput(_, _ string) (string, func(), error) { return "", nil, ErrUnsupported }

@@ -121,8 +121,8 @@ func (p *Pool) admitEvent(now time.Time) bool {
 	return true
 }
 
-// returnEvents refuses the events that have waited for a period with no start under way. Another node may have room,
-// and a crash here would cost each an attempt. If no instance can start, no further event waits for one for a while.
+// returnEvents refuses the events that have waited for a period with no start under way. Another node may have room.
+// If no instance can start, no further event waits for one for a while.
 func (p *Pool) returnEvents(now time.Time) {
 	if p.queue.events == 0 || p.instances.starting > 0 {
 		return

@@ -4818,6 +4818,10 @@ components:
         job:
           description: '`job` marks the call of a job. Once that has finished, `exit_code` is 0 if it succeeded, or else the code with which its process exited, if it did.'
           type: boolean
+        lost_nodes:
+          description: '`lost_nodes` is how often the call has lost its node and begun again elsewhere. That uses up no attempt.'
+          minimum: 0
+          type: integer
         name: {description: '`name` is the name that the function has given its response, if any.', type: string}
         next: {description: '`next` is the time of the next retry.', format: date-time, type: string}
         node:
@@ -5379,6 +5383,10 @@ components:
         job:
           description: '`job` marks the call of a job. Once that has finished, `exit_code` is 0 if it succeeded, or else the code with which its process exited, if it did.'
           type: boolean
+        lost_nodes:
+          description: '`lost_nodes` is how often the call has lost its node and begun again elsewhere. That uses up no attempt.'
+          minimum: 0
+          type: integer
         name: {description: '`name` is the name that the function has given its response, if any.', type: string}
         next: {description: '`next` is the time of the next retry.', format: date-time, type: string}
         node:

@@ -67,9 +67,9 @@ func (r *run) resume(view *state.View, ver *state.Version) *state.Version {
 		return ver
 	}
 	// The client chose the ID. Its hash selects a node, which remembers the instance.
-	r.key = keyOf(call.App, call.Function, s.id)
+	r.key = state.KeyHash(call.App, call.Function, s.id)
 	call.Session = r.key
-	return resolve(pickOf(r.key))
+	return resolve(state.Pick(r.key))
 }
 
 // cookieName tells apart the functions and aliases that share a host.

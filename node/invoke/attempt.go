@@ -4,18 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"slices"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/internal/capacity"
-	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -71,54 +68,18 @@ func (r *run) attempt(ctx context.Context) (*plugins.Result, error) {
 func (r *run) wait(ctx context.Context) (*plugins.Result, error) {
 	last := r.search.last
 	if r.search.saturated && r.search.unknown == 0 {
-		return nil, r.path.saturated(&r.call)
+		return nil, r.saturated()
 	}
 	if !errors.Is(last, executor.ErrNoCapacity) || r.target.spec == nil || r.abandoned(ctx) {
 		return nil, r.noNodeError(last)
 	}
 	r.call.Wait = true
-	return r.sendHere(ctx, scheduler.ReasonWait)
+	resp, err := r.send(ctx, scheduler.Decision{Node: r.path.cfg.Self, Local: true, Reason: scheduler.ReasonWait})
+	return r.conclude(ctx, resp, err)
 }
 
-// saturated returns the error for an event that every node has had enough of. The dispatcher may ask for
-// room until the backlog ends, so each answer is for the version and the share that would get the event by then.
-func (p *Path) saturated(call *plugins.Call) error {
-	app := state.AppName(call.App)
-	name := state.FunctionName(call.Function)
-	qualifier := call.Qualifier
-	return &dispatch.SaturatedError{Room: func() int {
-		view := p.cfg.View()
-		ver, err := view.Resolve(app, name, qualifier, rand.Float64())
-		if err != nil {
-			return 0
-		}
-		t := p.tables.find(view, ver)
-		if t.spec == nil {
-			return 0
-		}
-		return p.cfg.Local.Room(t.spec)
-	}}
-}
-
-// job runs a job. It stays on the node that holds its lease, so that it depends on no other
-// node and stops when the lease is lost.
-func (r *run) job(ctx context.Context) (*plugins.Result, error) {
-	switch {
-	case !r.call.Exclusive:
-		return nil, plugins.WithMessage(plugins.ErrNotStarted, "the events leader does not know yet that the function is a job")
-	case r.path.cfg.Fleet.Draining(r.path.cfg.Self):
-		return nil, plugins.ErrDraining
-	}
-	if runtimeinfo.Of(r.target.version.Config.GetRuntime()).ProcessPerCall() {
-		r.call.Attributes = slices.Clip(r.call.Attributes) // the caller owns the array
-		r.call.Assert(frame.AttributeJob, "true")
-	}
-	return r.sendHere(ctx, scheduler.ReasonJob)
-}
-
-// sendHere makes a last attempt on this node, without asking the placer.
-func (r *run) sendHere(ctx context.Context, why scheduler.Reason) (*plugins.Result, error) {
-	resp, err := r.send(ctx, scheduler.Decision{Node: r.path.cfg.Self, Local: true, Reason: why})
+// conclude returns the outcome of a call's last attempt, which it has made on this node.
+func (r *run) conclude(ctx context.Context, resp *plugins.Result, err error) (*plugins.Result, error) {
 	switch r.retryVerdict(ctx, err) {
 	case answered:
 		return resp, nil
@@ -129,8 +90,7 @@ func (r *run) sendHere(ctx context.Context, why scheduler.Reason) (*plugins.Resu
 	case refused:
 	}
 	if r.call.Queue != "" && (errors.Is(err, executor.ErrQueueFull) || errors.Is(err, executor.ErrPreparing)) {
-		r.search.saturated = true
-		return nil, r.path.saturated(&r.call)
+		return nil, r.saturated()
 	}
 	return nil, r.noNodeError(err)
 }
@@ -270,7 +230,7 @@ func (r *run) send(ctx context.Context, d scheduler.Decision) (*plugins.Result, 
 	p := r.path
 	number := r.search.unknown + 1
 	begun := time.Now()
-	placed := d.Reason != scheduler.ReasonWait && d.Reason != scheduler.ReasonJob && d.Reason != scheduler.ReasonStopping
+	placed := d.Reason != scheduler.ReasonWait && d.Reason != scheduler.ReasonLeased && d.Reason != scheduler.ReasonStopping
 	if placed {
 		p.cfg.Placer.Sent(d)
 	}
@@ -453,7 +413,7 @@ func (p *Path) local(ctx context.Context, t *target, call *plugins.Call) (*plugi
 			}
 		}
 		// Unless this path retries the call, report the instance's exit like a panic.
-		if !t.idempotent || failure.Type == plugins.TypeMemoryPressure && call.Queue != "" {
+		if !t.idempotent || staysHere(call, t.version) || failure.Type == plugins.TypeMemoryPressure && call.Queue != "" {
 			err = failure
 		}
 	}

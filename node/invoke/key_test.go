@@ -79,10 +79,10 @@ func TestRecordTellsThatACallHadAKeyAndNotWhich(t *testing.T) {
 
 func TestKeysAreHashedForEver(t *testing.T) {
 	t.Parallel()
-	if got := keyOf("shop", "checkout", "customer-17"); got != 0xe6b205d93aa8e1c5 {
+	if got := state.KeyHash("shop", "checkout", "customer-17"); got != 0xe6b205d93aa8e1c5 {
 		t.Errorf("%#x", got)
 	}
-	if keyOf("a", "b", "c") == keyOf("a", "c", "b") || pickOf(math.MaxUint64) >= 1 || pickOf(0) != 0 {
+	if state.KeyHash("a", "b", "c") == state.KeyHash("a", "c", "b") || state.Pick(math.MaxUint64) >= 1 || state.Pick(0) != 0 {
 		t.Error("hashes collide or picks are out of range")
 	}
 }

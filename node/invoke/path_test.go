@@ -695,3 +695,7 @@ func TestNestedCallOfABacklogSlowsItDownIfItsFunctionHasAQueue(t *testing.T) {
 		t.Error(diff)
 	}
 }
+
+func (*fixture) Fetch(_ context.Context, _ *executor.Spec, req *plugins.Call) (*plugins.Input, func(), error) {
+	return req.Input, func() {}, nil
+}

@@ -95,18 +95,14 @@ func newTarget(view *state.View, self state.NodeID, ver *state.Version) *target 
 // SpecOn combines a version's configuration with a node's share. It reports false if
 // the node may not or cannot run the version.
 func SpecOn(view *state.View, node state.NodeID, ver *state.Version) (executor.Spec, bool) {
-	share, assigned := view.Share(ver.Key, node)
+	share, _ := view.Share(ver.Key, node)
 	spec, able := BaseSpec(view, node, ver)
-	if !assigned || !able {
+	if !able || !view.Member(node).Runs(view, ver) {
 		return executor.Spec{}, false
 	}
 	limited := isCapped(view, ver)
 	if limited {
-		entered := view.Reservation(ver.Key.FunctionKey()).Of(node).Share
-		if entered == 0 {
-			return executor.Spec{}, false
-		}
-		share = capped(share, entered, ver.Config)
+		share = capped(share, view.Reservation(ver.Key.FunctionKey()).Of(node).Share, ver.Config)
 	}
 	spec.Queue = share.Queue
 	spec.Max = share.Max

@@ -32,7 +32,7 @@ func submitBacklog(t *testing.T, cl *client.Client, n int, order ledger.Order) (
 }
 
 // TestBacklogWaitsInItsQueue gives 40 calls to a function that runs one at a time. Those that wait
-// must be shown as waiting, and must not lose an attempt when their node dies.
+// must be shown as waiting, and must not count as lost when their node dies.
 func TestBacklogWaitsInItsQueue(t *testing.T) {
 	t.Parallel()
 	for _, attempts := range []uint32{1, 3} {
@@ -53,7 +53,7 @@ func TestBacklogWaitsInItsQueue(t *testing.T) {
 	}
 }
 
-// awaitOneRunning waits until one of the calls is shown as running, and so many have lost an attempt.
+// awaitOneRunning waits until one of the calls is shown as running, and so many have lost their node.
 func awaitOneRunning(t *testing.T, cl *client.Client, ids []string, wantLost int) {
 	t.Helper()
 	await(t, time.Minute, "one call is shown as running", func() error {
@@ -68,12 +68,15 @@ func awaitOneRunning(t *testing.T, cl *client.Client, ids []string, wantLost int
 				running++
 				current = 1
 			}
-			if in.Attempts > current {
+			if in.LostNodes > 0 {
 				lost++
+			}
+			if in.Attempts > current && !in.Done() {
+				return fmt.Errorf("a call has lost an attempt: %+v", in)
 			}
 		}
 		if running != 1 || lost != wantLost {
-			return fmt.Errorf("%d are running, and %d have lost an attempt", running, lost)
+			return fmt.Errorf("%d are running, and %d have lost their node", running, lost)
 		}
 		return nil
 	})

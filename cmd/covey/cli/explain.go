@@ -202,7 +202,7 @@ func reasonText(reason string) string {
 		"only":     "no other eligible node remained",
 		"key":      "the call's key maps to this node",
 		"session":  "the client's cookie or header names an instance on this node",
-		"job":      "a job runs on the node that took it from the queue",
+		"leased":   "an event runs on the node that took it from the queue",
 		"probe":    "the function had been failing on this node, and the call tested whether it has recovered",
 		"wait":     "no node had free memory, so the call waited on the receiving node",
 	}[reason]

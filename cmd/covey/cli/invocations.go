@@ -207,6 +207,9 @@ func (g invocationCommands) showInvocation(in *wire.Invocation) error {
 		t.row("exit code", fmt.Sprint(*in.ExitCode))
 	}
 	t.row("attempts", fmt.Sprint(in.Attempts))
+	if in.LostNodes > 0 {
+		t.row("lost nodes", fmt.Sprint(in.LostNodes))
+	}
 	t.row("accepted", in.Accepted)
 	if !in.Next.IsZero() {
 		t.row("next attempt", in.Next)

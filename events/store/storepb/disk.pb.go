@@ -654,7 +654,7 @@ type Header struct {
 	// The record that holds the message, if it came from a stream.
 	Stream   uint64 `protobuf:"varint,10,opt,name=stream,proto3" json:"stream,omitempty"`
 	Position uint64 `protobuf:"varint,11,opt,name=position,proto3" json:"position,omitempty"`
-	// The number of consecutive leases that were lost.
+	// How many deliveries were lost with their nodes. attempt counts those too.
 	Lost uint32 `protobuf:"varint,12,opt,name=lost,proto3" json:"lost,omitempty"`
 	// The node on which the last attempt failed, if known.
 	FailedOn      string `protobuf:"bytes,13,opt,name=failed_on,json=failedOn,proto3" json:"failed_on,omitempty"`

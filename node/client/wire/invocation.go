@@ -33,6 +33,8 @@ type Invocation struct {
 	Version  uint64 `json:"version,omitempty"`
 	Status   string `json:"status" enum:"waiting,running,succeeded,failed,cancelled"`
 	Attempts uint32 `json:"attempts"`
+	// LostNodes is how often the call has lost its node and begun again elsewhere. That uses up no attempt.
+	LostNodes uint32 `json:"lost_nodes,omitempty"`
 	// Reason says why the last attempt failed, or why its response was not kept.
 	Reason   string    `json:"reason,omitempty"`
 	Accepted time.Time `json:"accepted"`

@@ -23,9 +23,8 @@ var (
 	// ErrUnreachable means that the link to the node is down. Nothing was sent.
 	ErrUnreachable = fmt.Errorf("node is unreachable: %w", ErrNotStarted)
 
-	// ErrBroken means that the link failed during the call. The outcome is unknown
-	// unless the error also wraps ErrNotStarted.
-	ErrBroken = errors.New("link to the node broke")
+	// ErrBroken means that the link failed during the call.
+	ErrBroken = plugins.ErrLinkBroken
 
 	// ErrBusy means that either side has reached its limit of calls in flight.
 	ErrBusy = fmt.Errorf("too many calls on the link: %w", ErrNotStarted)

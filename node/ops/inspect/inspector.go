@@ -109,7 +109,7 @@ func New(cfg Config) *Inspector {
 	in.record = query.New(c, "Explain", query.Member, query.Timeout, always(in.ownRecord))
 	in.requests = query.New(c, "Requests", query.Member, query.Timeout, always(in.ownRequests))
 	in.access = query.New(c, "Access", query.Member, query.Timeout, always(cfg.Access.Of))
-	in.outliers = query.New(c, "Outliers", query.Member, query.Timeout, always(func(struct{}) []scheduler.Outlier { return cfg.Traffic.Outliers() }))
+	in.outliers = query.New(c, "Outliers", query.Member, query.Timeout, in.ownOutliers)
 	in.backfills = query.New(c, "Backfills", query.Member, query.Timeout, always(in.ownBackfills))
 	in.logs = query.NewStream(c, "Logs", query.Member, in.ownLogs)
 	return in

@@ -1,0 +1,65 @@
+package trigger
+
+import (
+	"cmp"
+	"math"
+	"strings"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/dispatch"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
+)
+
+// placePolicy lets only the nodes that may run a message's version lease it.
+func (b *Bindings) placePolicy(view *state.View, t *clusterpb.Trigger, rule *dispatch.Rule, p *events.Policy) {
+	if rule.Function == "" {
+		return
+	}
+	app := state.AppName(rule.App)
+	name := state.FunctionName(rule.Function)
+	f := view.Function(app, name)
+	first, _ := view.Resolve(app, name, rule.Qualifier, 0)
+	second, _ := view.Resolve(app, name, rule.Qualifier, 1)
+	p.Mixed = first != second || t.GetAsync() != nil && f != nil && len(f.Versions) > 1 // a call may name any version
+	p.Place = func(s *eventspb.Stored) events.Placement {
+		qualifier, key, draw := rule.Route(s.GetMessage(), s.GetAttempt())
+		v, err := b.view().Resolve(app, name, qualifier, state.Pick(state.KeyHash(rule.App, rule.Function, cmp.Or(key, draw))))
+		if err != nil || v.Config.GetDurable() { // any node can report the error, or start an execution
+			return events.Placement{}
+		}
+		return b.placement(v)
+	}
+}
+
+// placeDurable is Policy.Place for the messages of durable executions.
+func (b *Bindings) placeDurable(s *eventspb.Stored) events.Placement {
+	runs := s.GetMessage().GetAttributes()[events.AttrRuns]
+	app, rest, _ := strings.Cut(runs, "/")
+	name, number, _ := strings.Cut(rest, ":")
+	v, err := b.view().Resolve(state.AppName(app), state.FunctionName(name), number, 0)
+	if err != nil {
+		return events.Placement{}
+	}
+	return b.placement(v)
+}
+
+// placement returns where a version's events may run.
+func (b *Bindings) placement(v *state.Version) events.Placement {
+	if runtimeinfo.Of(v.Config.GetRuntime()).Code == runtimeinfo.Site { // any node can refuse the call
+		return events.Placement{}
+	}
+	return events.Placement{Version: v.Key, Slots: func(node string) int {
+		view := b.view()
+		m := view.Member(state.NodeID(node))
+		switch {
+		case !m.Runs(view, v) || m.Draining:
+			return 0
+		case v.Config.GetJob():
+			return jobSlots(view, v, m)
+		}
+		return math.MaxInt
+	}}
+}
