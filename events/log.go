@@ -125,7 +125,26 @@ type Placement struct {
 	// Slots returns how many of the queue's messages a node may hold now, and 0 if it may not run the version.
 	// It must be fast.
 	Slots func(node string) int
+	// Timeout is the longest that the call may run. If it is 0, the queue's window does not apply.
+	Timeout time.Duration
+	// Rate limits how quickly messages are leased.
+	Rate Rate
 }
+
+// Rate is a token bucket that all of a function's queues share. Its zero value has no limit.
+type Rate struct {
+	Function state.FunctionKey
+	// PerSecond is in calls. Burst is how many may begin together, or 0 for an even pace.
+	PerSecond float64
+	Burst     int
+}
+
+const (
+	// MaxBackoff is the longest delay before a retry.
+	MaxBackoff = 24 * time.Hour
+	// FailingAfter is how many failed attempts show that a message keeps failing.
+	FailingAfter = 3
+)
 
 var (
 	// ErrUnavailable means that no leader of the events group could be reached in time.

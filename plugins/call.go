@@ -3,6 +3,7 @@ package plugins
 import (
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -183,6 +184,16 @@ func (r *Result) Release() {
 	if r.release != nil {
 		r.release()
 	}
+}
+
+// Ran returns the duration of StepRun, or 0.
+func (r *Result) Ran() time.Duration {
+	for _, s := range slices.Backward(r.Steps) {
+		if s.Name == StepRun {
+			return s.Took
+		}
+	}
+	return 0
 }
 
 // OnRelease makes Release call f, after any function that was registered earlier.

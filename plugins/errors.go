@@ -5,7 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 	"syscall"
+	"time"
 
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -32,11 +35,14 @@ type FunctionError struct {
 	Unhandled bool
 	// ExitCode is not 0 if a process exited: its status, or 128 plus the signal that killed it.
 	ExitCode int
+	// Final and RetryAfter are as in [frame.Failure].
+	Final      bool
+	RetryAfter time.Duration
 }
 
 // FunctionErrorOf converts a failure from its wire form.
 func FunctionErrorOf(f *frame.Failure) *FunctionError {
-	return &FunctionError{Type: f.Type, Message: f.Message, Stack: f.Stack, Unhandled: f.Kind != frame.KindFunction, ExitCode: f.ExitCode}
+	return &FunctionError{Type: f.Type, Message: f.Message, Stack: f.Stack, Unhandled: f.Kind != frame.KindFunction, ExitCode: f.ExitCode, Final: f.Final, RetryAfter: f.RetryAfter}
 }
 
 // Failure is the inverse of [FunctionErrorOf].
@@ -45,7 +51,7 @@ func (e *FunctionError) Failure() *frame.Failure {
 	if e.Unhandled {
 		kind = frame.KindUnhandled
 	}
-	return &frame.Failure{Kind: kind, Type: e.Type, Message: e.Message, Stack: e.Stack, ExitCode: e.ExitCode}
+	return &frame.Failure{Kind: kind, Type: e.Type, Message: e.Message, Stack: e.Stack, ExitCode: e.ExitCode, Final: e.Final, RetryAfter: e.RetryAfter}
 }
 
 // Error returns the type and the message.
@@ -55,6 +61,16 @@ func (e *FunctionError) Error() string { return "function: " + e.Type + ": " + e
 // cancellation or a disconnect. It is false for a nil error.
 func (e *FunctionError) Canceled() bool {
 	return e != nil && (e.Type == "Cancelled" || e.Type == "AbortError")
+}
+
+// Crashed reports whether the handler has panicked or lost its process. An exception is no crash, because that is how
+// most languages return an error, and neither is a program's own exit status. It is false for a nil error.
+func (e *FunctionError) Crashed() bool {
+	if e == nil {
+		return false
+	}
+	family, _, _ := strings.Cut(e.Type, ".")
+	return slices.Contains([]string{"Runtime", "Sandbox", "Panic", "Signal", "Trap", "NoAnswer"}, family)
 }
 
 // ResponseTooLarge returns the failure of a call whose response exceeds the node's limit.

@@ -219,6 +219,7 @@ func (c *grpcConn) invoke(req *functionpb.InvokeRequest, deadline time.Time) (*R
 	case failure != nil:
 		return nil, &FunctionError{
 			Type: cmp.Or(failure.GetType(), "Error"), Message: failure.GetMessage(), Stack: failure.GetStack(), Unhandled: failure.GetUnhandled(),
+			Final: failure.GetFinal(), RetryAfter: time.Duration(min(failure.GetRetryAfterMs(), math.MaxInt32)) * time.Millisecond,
 		}
 	case len(resp.GetPayload()) > c.cfg.MaxBody:
 		return nil, ResponseTooLarge(int64(c.cfg.MaxBody))

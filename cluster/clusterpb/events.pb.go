@@ -1746,7 +1746,7 @@ func (*AsyncCalls) Descriptor() ([]byte, []int) {
 // dead-lettered.
 type Retry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Total attempts, including the first.
+	// Total attempts, including the first. 0 means a default that depends on the function and on how it fails.
 	Attempts uint32 `protobuf:"varint,1,opt,name=attempts,proto3" json:"attempts,omitempty"`
 	// The delay before a retry grows from the minimum to the maximum.
 	MinBackoffMs  uint64 `protobuf:"varint,2,opt,name=min_backoff_ms,json=minBackoffMs,proto3" json:"min_backoff_ms,omitempty"`

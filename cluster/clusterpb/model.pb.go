@@ -1464,8 +1464,8 @@ func (x *Provision) GetZone() string {
 // Rate is a token bucket.
 type Rate struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
-	PerSecond uint32                 `protobuf:"varint,1,opt,name=per_second,json=perSecond,proto3" json:"per_second,omitempty"`
-	// Bucket size; at least per_second.
+	PerSecond float64                `protobuf:"fixed64,3,opt,name=per_second,json=perSecond,proto3" json:"per_second,omitempty"`
+	// Bucket size; 0 means the default.
 	Burst         uint32 `protobuf:"varint,2,opt,name=burst,proto3" json:"burst,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1501,7 +1501,7 @@ func (*Rate) Descriptor() ([]byte, []int) {
 	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{9}
 }
 
-func (x *Rate) GetPerSecond() uint32 {
+func (x *Rate) GetPerSecond() float64 {
 	if x != nil {
 		return x.PerSecond
 	}
@@ -3512,11 +3512,11 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"fromMinute\x12\x1b\n" +
 	"\tto_minute\x18\x03 \x01(\rR\btoMinute\x12\x12\n" +
 	"\x04days\x18\x04 \x01(\rR\x04days\x12\x12\n" +
-	"\x04zone\x18\x05 \x01(\tR\x04zone\";\n" +
+	"\x04zone\x18\x05 \x01(\tR\x04zone\"A\n" +
 	"\x04Rate\x12\x1d\n" +
 	"\n" +
-	"per_second\x18\x01 \x01(\rR\tperSecond\x12\x14\n" +
-	"\x05burst\x18\x02 \x01(\rR\x05burst\"\x98\x01\n" +
+	"per_second\x18\x03 \x01(\x01R\tperSecond\x12\x14\n" +
+	"\x05burst\x18\x02 \x01(\rR\x05burstJ\x04\b\x01\x10\x02\"\x98\x01\n" +
 	"\aVersion\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x127\n" +
 	"\x06config\x18\x02 \x01(\v2\x1f.covey.cluster.v1.VersionConfigR\x06config\x12&\n" +

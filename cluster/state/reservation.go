@@ -62,7 +62,7 @@ func (r *Reservation) Of(node NodeID) ReservedShare {
 // it.
 func (f *Function) MaxConcurrency() int { return int(f.live().Config.GetMaxConcurrency()) }
 
-// Rate returns the rate limit per entry node, or nil.
+// Rate returns the rate limit, or nil.
 func (f *Function) Rate() *clusterpb.Rate { return f.live().Config.GetRate() }
 
 // live returns the primary version of the Live alias.

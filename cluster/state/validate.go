@@ -49,6 +49,14 @@ const (
 // DefaultMapTimeout replaces a shorter default for the call of a map. It is the longest that an owner may set without a job.
 const DefaultMapTimeout = 15 * time.Minute
 
+// MapTimeout returns DefaultMapTimeout, or the app's limit if that is lower. app may be nil.
+func MapTimeout(app *App) time.Duration {
+	if app != nil && app.Limits.GetTimeoutMs() > 0 {
+		return min(DefaultMapTimeout, time.Duration(app.Limits.GetTimeoutMs())*time.Millisecond)
+	}
+	return DefaultMapTimeout
+}
+
 // DefaultStopTimeout is Docker's. It applies to versions that set none.
 const DefaultStopTimeout = 10 * time.Second
 

@@ -110,6 +110,7 @@ func (c *Calls) statusOf(app string, m *eventspb.Stored) (*Status, bool) {
 		s.Attempts++
 	case eventspb.State_STATE_DEAD:
 		s.Status = dispatch.StatusFailed
+		s.Final = true // it may be what crashes its nodes
 		s.Attempts++
 	case eventspb.State_STATE_DELAYED:
 		s.Next = time.UnixMilli(m.GetNotBeforeUnixMs()).UTC()

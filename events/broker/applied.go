@@ -53,6 +53,9 @@ func (l *leaseManager) applied(txn *eventspb.Txn) {
 	}
 	for _, r := range txn.GetRedrives() {
 		l.appended(r.GetQueue())
+		if r.GetRetriesWithinMs() > 0 {
+			l.restart(l.queue(r.GetQueue()))
+		}
 	}
 	for _, p := range txn.GetPurges() {
 		if q := l.queue(p.GetQueue()); !p.GetDead() {
@@ -89,6 +92,7 @@ func (l *leaseManager) settled(s *eventspb.Settle) {
 		c.overtaken = true
 	case c != nil:
 		l.observe(c, s)
+		l.endCall(c, s)
 		l.drop(c)
 	default:
 		q.forget(seq)

@@ -290,6 +290,11 @@ func (c *Client) Inspect(ctx context.Context, prefix string) (*eventspb.InspectR
 	return ask(ctx, c, "inspect events", eventspb.EventsClient.Inspect, &eventspb.InspectRequest{Prefix: prefix}, grpc.MaxCallRecvMsgSize(maxInspection))
 }
 
+// InspectFailing is Inspect for all queues and streams, with [eventspb.QueueInfo.Failing].
+func (c *Client) InspectFailing(ctx context.Context) (*eventspb.InspectResponse, error) {
+	return ask(ctx, c, "inspect events", eventspb.EventsClient.Inspect, &eventspb.InspectRequest{Failing: true}, grpc.MaxCallRecvMsgSize(maxInspection))
+}
+
 // Announce describes one queue, or returns nil if it does not exist. If upcoming is set, the leader notes it for the metrics.
 func (c *Client) Announce(ctx context.Context, queue string, upcoming *eventspb.Upcoming) (*eventspb.QueueInfo, error) {
 	req := &eventspb.InspectRequest{Prefix: queue, Upcoming: upcoming}

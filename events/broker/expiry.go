@@ -7,6 +7,7 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/window"
 )
 
 const (
@@ -53,6 +54,9 @@ type messageLease struct {
 	placement      events.Placement
 	runner         *laneNode
 	telling, probe bool
+	// counted means that the queue's window waits for the end of its call.
+	counted bool
+	ticket  window.Ticket
 }
 
 func (c *messageLease) pb() *eventspb.Lease {
@@ -111,6 +115,7 @@ func (l *leaseManager) drop(c *messageLease) {
 		return
 	}
 	delete(c.queue.leases, c.seq)
+	l.endCall(c, nil)
 	if !c.vacated {
 		c.queue.countHeld(c.node, -1)
 	}
@@ -199,6 +204,9 @@ func (l *leaseManager) adopt(node string, held *eventspb.Held) *messageLease {
 		c.until = l.now().Add(time.Duration(ms) * time.Millisecond)
 	}
 	l.add(c)
+	if q.policy.Batch <= 1 && q.placement(s).Timeout > 0 { // of larger batches, the calls are unknown
+		c.countCall()
+	}
 	return c
 }
 

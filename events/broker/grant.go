@@ -207,6 +207,9 @@ func (l *leaseManager) offer(q *queueState, now time.Time) (granted, early bool)
 		}
 		return false, early
 	}
+	if p := q.ready[i].Placement; !l.admits(q, p, l.candidates(q, p, now), now) {
+		return false, false
+	}
 	return l.grantBatch(q, i, a, min(n, a.remaining), now), early
 }
 
@@ -348,7 +351,7 @@ func (l *leaseManager) grant(q *queueState, s *eventspb.Stored, a *leaseRequest,
 	a.bytes += proto.Size(s.GetMessage())
 	return &eventspb.Delivery{
 		Lease: lease, Message: s.GetMessage(), LastReason: s.GetReason(), FailedOn: s.GetFailedOn(), Lost: s.GetLost(), Position: s.GetPosition(),
-		LeaseMs: length.Milliseconds(), AgeMs: max(now.UnixMilli()-s.GetAcceptedMs(), 0),
+		Crashes: s.GetCrashes(), LeaseMs: length.Milliseconds(), AgeMs: max(now.UnixMilli()-s.GetAcceptedMs(), 0),
 	}
 }
 

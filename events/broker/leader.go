@@ -384,6 +384,9 @@ func (l *leader) inspect(ctx context.Context, prefix string) (*eventspb.InspectR
 			if state := l.leases.queues[q.GetQueue()]; state != nil {
 				q.Leased = min(uint64(len(state.leases)), q.GetReady())
 				q.Ready -= q.GetLeased()
+				if q.GetReady() > 0 {
+					q.Hold = state.describeHold(l.leases.now())
+				}
 			}
 		}
 	})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store"
@@ -70,6 +71,9 @@ type leaseManager struct {
 	seen   map[string]time.Time
 	// placeIn is when a message that no node has taken should be offered again.
 	placeIn time.Duration
+	// buckets enforces the functions' rates. began is when the term began.
+	buckets map[state.FunctionKey]*tokenBucket
+	began   time.Time
 	// forgotAt is when forgetIdle last ran.
 	forgotAt time.Time
 	scratch  []candidate // for candidates
@@ -87,7 +91,7 @@ var errLeadershipLost = errors.New("leadership lost")
 func newLeaseManager(l *leader) *leaseManager {
 	return &leaseManager{
 		store: l.store, policy: l.cfg.policy, writer: l.writer, now: l.cfg.clock.Now, log: l.cfg.log, counters: l.cfg.counters,
-		fleet: l.cfg.fleet, askers: map[string]*leaseRequest{}, seen: map[string]time.Time{},
+		fleet: l.cfg.fleet, askers: map[string]*leaseRequest{}, seen: map[string]time.Time{}, buckets: map[state.FunctionKey]*tokenBucket{},
 		path: l.cfg.journal, wall: l.cfg.wall, fence: l.cfg.skip.FirstFence(l.cfg.term),
 		wake: make(chan struct{}, 1), done: make(chan struct{}),
 		queues: make(map[string]*queueState), active: make(map[string]*queueState), batching: make(map[string]*queueState),
@@ -176,6 +180,7 @@ func (l *leaseManager) start() {
 	l.report(err)
 	now := l.now()
 	l.due.Ms = now.UnixMilli()
+	l.began = now
 	l.stopping = now
 	l.orderQuarantine = now.Add(orderedLease)
 	l.jobsQuarantine = now.Add(jobLease)

@@ -35,6 +35,8 @@ const (
 type Fleet interface {
 	// Warm reports whether a node has an instance of a version.
 	Warm(node string, version state.VersionKey) bool
+	// CPUs returns how many CPUs a node has.
+	CPUs(node string) int
 	// Holders returns the nodes that should have a blob on their disks.
 	Holders(digest [sha256.Size]byte) []string
 }
@@ -183,6 +185,7 @@ func (l *leaseManager) placed(c *messageLease, r *readyMessage, now time.Time) {
 	c.runner = lane.nodes[c.node]
 	c.runner.leases++
 	c.runner.granted = now
+	l.beginCall(c, now)
 	c.telling = r.GetFailedOn() == "" || r.GetFailedOn() == c.node
 	c.probe = lane.outliers.Ejected(c.node)
 	if c.probe {
@@ -230,6 +233,7 @@ func (l *leaseManager) vacate(node string, leases []*eventspb.Lease) {
 	for _, pb := range leases {
 		q := l.queue(pb.GetQueue())
 		if c := q.leases[pb.GetSeq()]; c != nil && c.node == node && !c.vacated && sameGrant(c.pb(), pb) {
+			c.freeCall()
 			c.vacated = true
 			q.countHeld(node, -1)
 			l.activate(q)
@@ -244,6 +248,7 @@ func (l *leaseManager) forgetIdle(now time.Time) {
 	}
 	l.forgotAt = now
 	maps.DeleteFunc(l.seen, func(_ string, seen time.Time) bool { return now.Sub(seen) > outlier.ListedFor })
+	maps.DeleteFunc(l.buckets, func(_ state.FunctionKey, b *tokenBucket) bool { return now.Sub(b.filled) > events.MaxBackoff })
 	for _, q := range l.queues {
 		for version, lane := range q.lanes {
 			for node, own := range lane.nodes {

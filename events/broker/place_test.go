@@ -127,7 +127,7 @@ func (p *placing) work(node string, d *eventspb.Delivery, call func(*eventspb.De
 	took, ok := call(d)
 	p.mu.Unlock()
 	time.Sleep(took)
-	s := &eventspb.Settle{Lease: d.GetLease(), Verdict: eventspb.Verdict_VERDICT_DONE}
+	s := &eventspb.Settle{Lease: d.GetLease(), Verdict: eventspb.Verdict_VERDICT_DONE, RanUs: took.Microseconds()}
 	if !ok {
 		s = &eventspb.Settle{Lease: d.GetLease(), Verdict: eventspb.Verdict_VERDICT_RETRY, FailedOn: node, DelayMs: 500}
 	}
@@ -350,3 +350,5 @@ func randomCluster(p *placing, random *rand.Rand) {
 		}
 	}
 }
+
+func (p *placing) CPUs(string) int { return 2 }

@@ -11,6 +11,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/window"
 )
 
 const (
@@ -56,6 +57,12 @@ type queueState struct {
 	skipped bool
 	// paused counts the purges in progress, which suspend delivery.
 	paused int
+	// window limits calls, which counts the leased batches whose calls have not ended. cpus and timeout are
+	// those of the message that it was last asked about.
+	window      window.Window
+	calls, cpus int
+	timeout     time.Duration
+	hold        hold
 }
 
 // queue returns a queue's state, creating it if necessary.

@@ -113,6 +113,13 @@ func (s *server) Inspect(ctx context.Context, req *eventspb.InspectRequest) (*ev
 				l.upcoming.announce(req.GetPrefix(), req.GetUpcoming(), l.cfg.clock.Now())
 			}
 			l.addUpcoming(queues)
+			if err == nil && req.GetFailing() {
+				var failing map[string]*eventspb.Failing
+				failing, err = l.store.Failing(l.cfg.clock.Now().UnixMilli())
+				for _, q := range queues {
+					q.Failing = failing[q.GetQueue()]
+				}
+			}
 			return res, err
 		}
 		if err := l.proposer.readBarrier(ctx); err != nil {

@@ -293,8 +293,8 @@ func TestEveryFieldOfADeliveryCrossesOrIsWithheld(t *testing.T) {
 	encodeTasks(e, work(t.Context(), want).Tasks)
 	got, err := decodeTasks(e, &Feed{Name: "own"})
 	want.Lease.Queue, want.Lease.Job, want.Lease.Fence, want.Position, want.Message.Blob, want.Message.BlobBytes = "own", false, 0, 0, "", 0
-	want.Lost = 0                // engines count every delivery
-	want.Message.Barrier = false // only a built-in queue can honor it
+	want.Lost, want.Crashes = 0, 0 // engines count every delivery
+	want.Message.Barrier = false   // only a built-in queue can honor it
 	// A connector must not name blobs or objects, which the node would read and write for it.
 	want.Message.Pieces, want.Message.Sha256, want.Message.Input, want.Message.Output = nil, nil, nil, nil
 	if err != nil || !proto.Equal(got.Tasks[0].Delivery, want) {

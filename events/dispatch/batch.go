@@ -128,7 +128,7 @@ func (b *batch) deliverInTurn(ctx context.Context, calls [][]int, limit time.Dur
 // unfinished reports whether a task's outcome may lead to another delivery.
 func (b *batch) unfinished(i int) bool {
 	if b.outcomes[i].kind == failed {
-		return int(attemptOf(b.tasks[i].Delivery)) < b.rule.Retry.Attempts
+		return b.mayRetry(b.tasks[i].Delivery, &b.outcomes[i])
 	}
 	return slices.Contains([]kind{notStarted, interrupted, nodeLost, leaseLost, heldBack}, b.outcomes[i].kind)
 }
@@ -245,7 +245,7 @@ func (b *batch) admit(ctx context.Context, t *events.Task) (outcome, bool) {
 		return refuse(format.RetriesExhausted, "it may have run on a node that was lost, and has only one attempt")
 	case t.GetLost() >= MaxLosses:
 		return refuse(format.RetriesExhausted, fmt.Sprintf("its node was lost %d times, so it may be what crashes them", t.GetLost()))
-	case int(attempt) > retry.Attempts:
+	case !retry.allows(attempt-1, t.GetCrashes()):
 		return refuse(format.RetriesExhausted, fmt.Sprintf("it was tried %d times", attempt-1))
 	case b.kind == events.KindAsync && retry.MaxAge > 0 && b.age(t.Delivery) > retry.MaxAge:
 		return refuse(format.EventAgeExceeded, fmt.Sprintf("it is older than %v", retry.MaxAge))
@@ -437,9 +437,13 @@ func (b *batch) invokeOnce(ctx context.Context, req *plugins.Call, avoid string,
 		o = outcome{kind: permanent, reason: events.ReasonLost}
 	}
 	o.lastLines = keepLines(req, resp)
+	if errors.Is(err, plugins.ErrTimeout) {
+		o.ran = time.Since(start)
+	}
 	if err != nil {
 		return o
 	}
+	answered := time.Now()
 	o.response = &response{
 		version: resp.Version, status: int(resp.Status), contentType: resp.ContentType,
 		failure: resp.FunctionError, node: resp.Node, execution: resp.Execution != "", name: resultName(resp),
@@ -449,6 +453,13 @@ func (b *batch) invokeOnce(ctx context.Context, req *plugins.Call, avoid string,
 	}
 	err = b.readResponse(resp, o.response, o.kind == succeeded, to)
 	o.response.took = time.Since(start)
+	if o.kind == succeeded {
+		o.ran = max(resp.Ran(), time.Microsecond)
+		o.cpu = resp.Usage.CPU
+		if resp.Stream != nil {
+			o.ran += time.Since(answered)
+		}
+	}
 	switch {
 	case errors.Is(err, plugins.ErrInterrupted), errors.Is(err, plugins.ErrLinkBroken):
 		o = classify(nil, err)
@@ -457,10 +468,11 @@ func (b *batch) invokeOnce(ctx context.Context, req *plugins.Call, avoid string,
 		o = outcome{kind: failed, reason: err.Error(), node: node}
 		failure, raised := errors.AsType[*plugins.FunctionError](err)
 		if raised {
-			o.reason = failure.Error()
+			o = classifyFailure(failure)
+			o.node = node
 			o.response = &response{version: resp.Version, failure: failure, node: node, took: time.Since(start)}
 		}
-		if _, unusable := errors.AsType[*unusableError](err); unusable || failure.TooLarge() {
+		if _, unusable := errors.AsType[*unusableError](err); unusable {
 			o.kind = permanent
 		}
 	}

@@ -101,12 +101,25 @@ func (b *batch) retryOf(m *eventspb.Message) Retry {
 		retry.Attempts = 1
 		retry.MaxAge = onceMaxAge
 	}
-	watched := b.kind == events.KindAsync && m.GetAttributes()[attrWatched] != ""
+	watched := b.kind == events.KindAsync && Watched(m)
 	if watched && retry.MinBackoff == DefaultRetry().MinBackoff {
 		retry.MinBackoff = watchedBackoff
 	}
+	retry.Patient = retry.Patient && b.leased && !watched && !b.runsOnce(m)
 	return retry
 }
+
+// mayRetry reports whether a delivery that has failed with o gets another attempt.
+func (b *batch) mayRetry(t *eventspb.Delivery, o *outcome) bool {
+	crashes := t.GetCrashes()
+	if o.crashed() {
+		crashes++
+	}
+	return b.retryOf(t.GetMessage()).allows(attemptOf(t), crashes)
+}
+
+// Watched reports whether m is a call with [Submission.Watched].
+func Watched(m *eventspb.Message) bool { return m.GetAttributes()[attrWatched] != "" }
 
 // Route returns what decides the version for a delivery of m: [plugins.Call]'s Qualifier, Key and Draw.
 func (r *Rule) Route(m *eventspb.Message, attempt uint32) (qualifier, key, draw string) {

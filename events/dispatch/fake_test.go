@@ -130,7 +130,7 @@ func (p *fakeBroker) leaseLocked(req *eventspb.LeaseRequest) (works []*events.Wo
 				e.leased, e.vacated = true, false
 				e.leaseLost, e.lose = context.WithCancelCause(context.Background())
 				w.Tasks = append(w.Tasks, &events.Task{Revoked: e.leaseLost, Delivery: &eventspb.Delivery{
-					Lease: &eventspb.Lease{Queue: queue, Seq: e.GetSeq(), Attempt: e.GetAttempt()}, Message: e.GetMessage(), LastReason: e.GetReason(), FailedOn: e.GetFailedOn(), Lost: e.GetLost(),
+					Lease: &eventspb.Lease{Queue: queue, Seq: e.GetSeq(), Attempt: e.GetAttempt()}, Message: e.GetMessage(), LastReason: e.GetReason(), FailedOn: e.GetFailedOn(), Lost: e.GetLost(), Crashes: e.GetCrashes(),
 					AgeMs: time.Now().UnixMilli() - e.GetMessage().GetTimeUnixMs(),
 				}})
 			}
@@ -218,6 +218,9 @@ func (p *fakeBroker) settleLocked(s *eventspb.Settle) {
 		e.Attempt++
 		if s.GetLost() {
 			e.Lost++
+		}
+		if s.GetCrashed() {
+			e.Crashes++
 		}
 	case eventspb.Verdict_VERDICT_DEAD:
 		e.State = eventspb.State_STATE_DEAD

@@ -37,6 +37,8 @@ type Result struct {
 	Finished  time.Time `json:"finished"`
 	// Reason explains why the call did not succeed.
 	Reason string `json:"reason,omitempty"`
+	// Final means that the call has failed, and should not be made again: its error was final, or it may run only once.
+	Final bool `json:"final,omitempty"`
 	// Node and Took are the node and duration of the last attempt.
 	Node string        `json:"node,omitempty"`
 	Took time.Duration `json:"took_ns,omitempty"`

@@ -92,10 +92,12 @@ func (p *Payload) Vouch(name asserted.Name) {
 
 // Retry is a retry policy.
 type Retry struct {
-	// Attempts is the total number of attempts, including the first. The default is 3.
+	// Attempts is the total number of attempts, including the first.
 	Attempts int
-	// MinBackoff and MaxBackoff bound the delay after a failure. The defaults are 10 s
-	// and 2 min.
+	// Patient allows PatientAttempts, of which only Attempts may time out or crash. It does not apply
+	// to a watched call, or to an engine outside the cluster, where an event holds up its partition.
+	Patient bool
+	// MinBackoff and MaxBackoff bound the delay after a failure.
 	MinBackoff, MaxBackoff time.Duration
 	// MaxAge ends an event's retries that long after its first delivery, and an asynchronous call
 	// that long after it was accepted; 0 means no limit.
@@ -106,9 +108,21 @@ type Retry struct {
 // them. Losses do not use up attempts, as in Dask, whose limit is four. Rented machines vanish in waves.
 const MaxLosses = 6
 
-// DefaultRetry returns the default policy for asynchronous calls.
+// An error that a handler returns is often that of something that it needs, which comes back within hours.
+// A timeout or a crash is costly, and more likely the message's own.
+const FewAttempts, PatientAttempts = 3, 12
+
+// allows reports whether a message may have another attempt after so many, of which some have timed out or crashed.
+func (r Retry) allows(attempts, crashes uint32) bool {
+	if r.Patient {
+		return attempts < PatientAttempts && int(crashes) < r.Attempts
+	}
+	return int(attempts) < r.Attempts
+}
+
+// DefaultRetry returns a policy with few attempts, and the default backoff for that.
 func DefaultRetry() Retry {
-	return Retry{Attempts: 3, MinBackoff: 10 * time.Second, MaxBackoff: 2 * time.Minute, MaxAge: 6 * time.Hour}
+	return Retry{Attempts: FewAttempts, MinBackoff: 10 * time.Second, MaxBackoff: 2 * time.Minute, MaxAge: 6 * time.Hour}
 }
 
 // The kinds of destinations.

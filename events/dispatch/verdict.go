@@ -83,7 +83,11 @@ const maxReason = 4 << 10
 func (b *batch) verdict(t *eventspb.Delivery, o *outcome) *eventspb.Settle {
 	// The reason may come from the function, so it can be huge or invalid UTF-8.
 	reason := strings.ToValidUTF8(o.reason[:min(len(o.reason), maxReason)], "\uFFFD")
-	s := &eventspb.Settle{Lease: t.GetLease(), Reason: reason, FailedOn: o.node}
+	s := &eventspb.Settle{Lease: t.GetLease(), Reason: reason, FailedOn: o.node, Crashed: o.crashed()}
+	if o.kind == succeeded || o.crashed() {
+		s.RanUs = o.ran.Microseconds()
+		s.CpuUs = o.cpu.Microseconds()
+	}
 	attempt := attemptOf(t)
 	switch o.kind {
 	case succeeded, cancelled:
@@ -114,7 +118,7 @@ func (b *batch) verdict(t *eventspb.Delivery, o *outcome) *eventspb.Settle {
 			s.DelayMs = max(o.after, delay).Milliseconds()
 		}
 	case failed:
-		if int(attempt) < b.retryOf(t.GetMessage()).Attempts {
+		if b.mayRetry(t, o) {
 			s.Verdict = eventspb.Verdict_VERDICT_RETRY
 			s.DelayMs = max(o.after, b.retryOf(t.GetMessage()).delay(attempt)).Milliseconds()
 			if o.exactly {
@@ -252,6 +256,7 @@ func (d *Dispatcher) recordMessage(ctx context.Context, rule *Rule, t *eventspb.
 // result returns the write that stores a message's result under its ID.
 func (b *batch) result(ctx context.Context, t *eventspb.Delivery, o *outcome, now time.Time) (*eventspb.Put, error) {
 	res := resultOf(b.rule, t, o, now)
+	res.Final = res.Status == StatusFailed && (o.kind == permanent || o.kind == refused || b.retryOf(t.GetMessage()).Attempts == 1)
 	put := &eventspb.Put{Keyspace: ResultKeyspace(b.rule.App), Key: CallID(b.queue, t.GetMessage().GetId()), TtlMs: b.rule.ResultRetention.Milliseconds()}
 	if o.response != nil && o.response.stored != nil {
 		o.response.stored.describe(res, put, t.GetMessage().GetOutput())

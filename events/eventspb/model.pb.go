@@ -143,6 +143,62 @@ func (State) EnumDescriptor() ([]byte, []int) {
 	return file_events_eventspb_model_proto_rawDescGZIP(), []int{1}
 }
 
+type Hold_Reason int32
+
+const (
+	// The nodes that may run them are busy or absent, or earlier messages must end first.
+	Hold_REASON_UNSPECIFIED   Hold_Reason = 0
+	Hold_REASON_PAUSED        Hold_Reason = 1
+	Hold_REASON_MAX_IN_FLIGHT Hold_Reason = 2
+	Hold_REASON_RATE          Hold_Reason = 3
+	Hold_REASON_WINDOW        Hold_Reason = 4
+)
+
+// Enum value maps for Hold_Reason.
+var (
+	Hold_Reason_name = map[int32]string{
+		0: "REASON_UNSPECIFIED",
+		1: "REASON_PAUSED",
+		2: "REASON_MAX_IN_FLIGHT",
+		3: "REASON_RATE",
+		4: "REASON_WINDOW",
+	}
+	Hold_Reason_value = map[string]int32{
+		"REASON_UNSPECIFIED":   0,
+		"REASON_PAUSED":        1,
+		"REASON_MAX_IN_FLIGHT": 2,
+		"REASON_RATE":          3,
+		"REASON_WINDOW":        4,
+	}
+)
+
+func (x Hold_Reason) Enum() *Hold_Reason {
+	p := new(Hold_Reason)
+	*p = x
+	return p
+}
+
+func (x Hold_Reason) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Hold_Reason) Descriptor() protoreflect.EnumDescriptor {
+	return file_events_eventspb_model_proto_enumTypes[2].Descriptor()
+}
+
+func (Hold_Reason) Type() protoreflect.EnumType {
+	return &file_events_eventspb_model_proto_enumTypes[2]
+}
+
+func (x Hold_Reason) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Hold_Reason.Descriptor instead.
+func (Hold_Reason) EnumDescriptor() ([]byte, []int) {
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{30, 0}
+}
+
 // Message is one event.
 type Message struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -798,7 +854,12 @@ type Settle struct {
 	// The lease expired, or the call's node was lost. The retry then uses up no attempt; see Delivery.lost.
 	Lost bool `protobuf:"varint,5,opt,name=lost,proto3" json:"lost,omitempty"`
 	// The node on which the call failed, if known. A release without one keeps the previous one.
-	FailedOn      string `protobuf:"bytes,6,opt,name=failed_on,json=failedOn,proto3" json:"failed_on,omitempty"`
+	FailedOn string `protobuf:"bytes,6,opt,name=failed_on,json=failedOn,proto3" json:"failed_on,omitempty"`
+	// How long the handler ran, if the call succeeded or timed out, and its CPU time. The queue's window learns from them.
+	RanUs int64 `protobuf:"varint,7,opt,name=ran_us,json=ranUs,proto3" json:"ran_us,omitempty"`
+	CpuUs int64 `protobuf:"varint,9,opt,name=cpu_us,json=cpuUs,proto3" json:"cpu_us,omitempty"`
+	// The call timed out, or its process crashed; see Delivery.crashes.
+	Crashed       bool `protobuf:"varint,8,opt,name=crashed,proto3" json:"crashed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -875,6 +936,27 @@ func (x *Settle) GetFailedOn() string {
 	return ""
 }
 
+func (x *Settle) GetRanUs() int64 {
+	if x != nil {
+		return x.RanUs
+	}
+	return 0
+}
+
+func (x *Settle) GetCpuUs() int64 {
+	if x != nil {
+		return x.CpuUs
+	}
+	return 0
+}
+
+func (x *Settle) GetCrashed() bool {
+	if x != nil {
+		return x.Crashed
+	}
+	return false
+}
+
 // Delivery is a leased message.
 type Delivery struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -888,6 +970,8 @@ type Delivery struct {
 	FailedOn string `protobuf:"bytes,6,opt,name=failed_on,json=failedOn,proto3" json:"failed_on,omitempty"`
 	// How many of the earlier deliveries were lost with their nodes. Lease.attempt counts those too.
 	Lost uint32 `protobuf:"varint,7,opt,name=lost,proto3" json:"lost,omitempty"`
+	// How many of the earlier attempts timed out or crashed.
+	Crashes uint32 `protobuf:"varint,8,opt,name=crashes,proto3" json:"crashes,omitempty"`
 	// The time since an event's first delivery, once that has failed. Before that, and for
 	// asynchronous calls, the time since the message was accepted or redriven.
 	AgeMs int64 `protobuf:"varint,5,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
@@ -965,6 +1049,13 @@ func (x *Delivery) GetFailedOn() string {
 func (x *Delivery) GetLost() uint32 {
 	if x != nil {
 		return x.Lost
+	}
+	return 0
+}
+
+func (x *Delivery) GetCrashes() uint32 {
+	if x != nil {
+		return x.Crashes
 	}
 	return 0
 }
@@ -1955,9 +2046,11 @@ type Redrive struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Queue string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
 	// The messages to move; empty means all.
-	Seqs          []uint64 `protobuf:"varint,2,rep,packed,name=seqs,proto3" json:"seqs,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Seqs []uint64 `protobuf:"varint,2,rep,packed,name=seqs,proto3" json:"seqs,omitempty"`
+	// If set, it instead makes the messages due whose retry is at most so far ahead. They keep their places and their attempts.
+	RetriesWithinMs int64 `protobuf:"varint,3,opt,name=retries_within_ms,json=retriesWithinMs,proto3" json:"retries_within_ms,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Redrive) Reset() {
@@ -2002,6 +2095,13 @@ func (x *Redrive) GetSeqs() []uint64 {
 		return x.Seqs
 	}
 	return nil
+}
+
+func (x *Redrive) GetRetriesWithinMs() int64 {
+	if x != nil {
+		return x.RetriesWithinMs
+	}
+	return 0
 }
 
 // Feed advances a subscription and adds the accepted records to its queue. Only the
@@ -2719,7 +2819,11 @@ type QueueInfo struct {
 	// The last sequence number assigned, even if that message is gone.
 	Newest uint64 `protobuf:"varint,8,opt,name=newest,proto3" json:"newest,omitempty"`
 	// The messages that senders have announced. Only the leader knows them.
-	Upcoming      uint64 `protobuf:"varint,500,opt,name=upcoming,proto3" json:"upcoming,omitempty"`
+	Upcoming uint64 `protobuf:"varint,500,opt,name=upcoming,proto3" json:"upcoming,omitempty"`
+	// What keeps the ready messages waiting, if any do.
+	Hold *Hold `protobuf:"bytes,9,opt,name=hold,proto3" json:"hold,omitempty"`
+	// Set only for InspectRequest.failing, and only if some are.
+	Failing       *Failing `protobuf:"bytes,10,opt,name=failing,proto3" json:"failing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2817,6 +2921,178 @@ func (x *QueueInfo) GetUpcoming() uint64 {
 	return 0
 }
 
+func (x *QueueInfo) GetHold() *Hold {
+	if x != nil {
+		return x.Hold
+	}
+	return nil
+}
+
+func (x *QueueInfo) GetFailing() *Failing {
+	if x != nil {
+		return x.Failing
+	}
+	return nil
+}
+
+// Hold says why a queue's ready messages are not leased.
+type Hold struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Reason Hold_Reason            `protobuf:"varint,1,opt,name=reason,proto3,enum=covey.events.v1.Hold_Reason" json:"reason,omitempty"`
+	// The calls or messages at once, or the calls per second.
+	Limit float64 `protobuf:"fixed64,2,opt,name=limit,proto3" json:"limit,omitempty"`
+	// For the window: how long a call takes without a crowd, and how long the latest took. Both are 0 while unknown.
+	BaseUs        int64 `protobuf:"varint,3,opt,name=base_us,json=baseUs,proto3" json:"base_us,omitempty"`
+	LatestUs      int64 `protobuf:"varint,4,opt,name=latest_us,json=latestUs,proto3" json:"latest_us,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Hold) Reset() {
+	*x = Hold{}
+	mi := &file_events_eventspb_model_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Hold) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Hold) ProtoMessage() {}
+
+func (x *Hold) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_model_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Hold.ProtoReflect.Descriptor instead.
+func (*Hold) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *Hold) GetReason() Hold_Reason {
+	if x != nil {
+		return x.Reason
+	}
+	return Hold_REASON_UNSPECIFIED
+}
+
+func (x *Hold) GetLimit() float64 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *Hold) GetBaseUs() int64 {
+	if x != nil {
+		return x.BaseUs
+	}
+	return 0
+}
+
+func (x *Hold) GetLatestUs() int64 {
+	if x != nil {
+		return x.LatestUs
+	}
+	return 0
+}
+
+// Failing describes the messages that wait for a retry after events.FailingAfter attempts or more.
+type Failing struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Count uint64                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
+	// The one that is due first.
+	Id       string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	Attempts uint32 `protobuf:"varint,3,opt,name=attempts,proto3" json:"attempts,omitempty"`
+	Reason   string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	// How many of them hold back later messages with their key, and the first few of those keys.
+	Blocking      uint64   `protobuf:"varint,5,opt,name=blocking,proto3" json:"blocking,omitempty"`
+	Keys          []string `protobuf:"bytes,6,rep,name=keys,proto3" json:"keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Failing) Reset() {
+	*x = Failing{}
+	mi := &file_events_eventspb_model_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Failing) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Failing) ProtoMessage() {}
+
+func (x *Failing) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_model_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Failing.ProtoReflect.Descriptor instead.
+func (*Failing) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *Failing) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *Failing) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Failing) GetAttempts() uint32 {
+	if x != nil {
+		return x.Attempts
+	}
+	return 0
+}
+
+func (x *Failing) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *Failing) GetBlocking() uint64 {
+	if x != nil {
+		return x.Blocking
+	}
+	return 0
+}
+
+func (x *Failing) GetKeys() []string {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
 // StreamInfo describes a stream's current state.
 type StreamInfo struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -2834,7 +3110,7 @@ type StreamInfo struct {
 
 func (x *StreamInfo) Reset() {
 	*x = StreamInfo{}
-	mi := &file_events_eventspb_model_proto_msgTypes[30]
+	mi := &file_events_eventspb_model_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2846,7 +3122,7 @@ func (x *StreamInfo) String() string {
 func (*StreamInfo) ProtoMessage() {}
 
 func (x *StreamInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[30]
+	mi := &file_events_eventspb_model_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2859,7 +3135,7 @@ func (x *StreamInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamInfo.ProtoReflect.Descriptor instead.
 func (*StreamInfo) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{30}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *StreamInfo) GetStream() string {
@@ -2916,7 +3192,7 @@ type Cursor struct {
 
 func (x *Cursor) Reset() {
 	*x = Cursor{}
-	mi := &file_events_eventspb_model_proto_msgTypes[31]
+	mi := &file_events_eventspb_model_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2928,7 +3204,7 @@ func (x *Cursor) String() string {
 func (*Cursor) ProtoMessage() {}
 
 func (x *Cursor) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[31]
+	mi := &file_events_eventspb_model_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2941,7 +3217,7 @@ func (x *Cursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cursor.ProtoReflect.Descriptor instead.
 func (*Cursor) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{31}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Cursor) GetQueue() string {
@@ -2979,6 +3255,8 @@ type Stored struct {
 	Lost uint32 `protobuf:"varint,9,opt,name=lost,proto3" json:"lost,omitempty"`
 	// The node on which the last attempt failed, if known.
 	FailedOn string `protobuf:"bytes,12,opt,name=failed_on,json=failedOn,proto3" json:"failed_on,omitempty"`
+	// How many of the earlier attempts timed out or crashed.
+	Crashes uint32 `protobuf:"varint,13,opt,name=crashes,proto3" json:"crashes,omitempty"`
 	// The position in the stream that a subscription copied the message from, or 0.
 	Position      uint64 `protobuf:"varint,120,opt,name=position,proto3" json:"position,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2987,7 +3265,7 @@ type Stored struct {
 
 func (x *Stored) Reset() {
 	*x = Stored{}
-	mi := &file_events_eventspb_model_proto_msgTypes[32]
+	mi := &file_events_eventspb_model_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2999,7 +3277,7 @@ func (x *Stored) String() string {
 func (*Stored) ProtoMessage() {}
 
 func (x *Stored) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[32]
+	mi := &file_events_eventspb_model_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3012,7 +3290,7 @@ func (x *Stored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stored.ProtoReflect.Descriptor instead.
 func (*Stored) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{32}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Stored) GetQueue() string {
@@ -3099,6 +3377,13 @@ func (x *Stored) GetFailedOn() string {
 	return ""
 }
 
+func (x *Stored) GetCrashes() uint32 {
+	if x != nil {
+		return x.Crashes
+	}
+	return 0
+}
+
 func (x *Stored) GetPosition() uint64 {
 	if x != nil {
 		return x.Position
@@ -3170,14 +3455,17 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x05token\x18\xc8\x01 \x01(\tR\x05token\x12\x1d\n" +
 	"\texclusive\x18\xb4\x01 \x01(\bR\texclusive\x12\x11\n" +
 	"\x03job\x18\xb5\x01 \x01(\bR\x03job\x12\x15\n" +
-	"\x05fence\x18\xb6\x01 \x01(\x04R\x05fence\"\xce\x01\n" +
+	"\x05fence\x18\xb6\x01 \x01(\x04R\x05fence\"\x96\x02\n" +
 	"\x06Settle\x12,\n" +
 	"\x05lease\x18\x01 \x01(\v2\x16.covey.events.v1.LeaseR\x05lease\x122\n" +
 	"\averdict\x18\x02 \x01(\x0e2\x18.covey.events.v1.VerdictR\averdict\x12\x19\n" +
 	"\bdelay_ms\x18\x03 \x01(\x03R\adelayMs\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x12\n" +
 	"\x04lost\x18\x05 \x01(\bR\x04lost\x12\x1b\n" +
-	"\tfailed_on\x18\x06 \x01(\tR\bfailedOn\"\x8c\x02\n" +
+	"\tfailed_on\x18\x06 \x01(\tR\bfailedOn\x12\x15\n" +
+	"\x06ran_us\x18\a \x01(\x03R\x05ranUs\x12\x15\n" +
+	"\x06cpu_us\x18\t \x01(\x03R\x05cpuUs\x12\x18\n" +
+	"\acrashed\x18\b \x01(\bR\acrashed\"\xa6\x02\n" +
 	"\bDelivery\x12,\n" +
 	"\x05lease\x18\x01 \x01(\v2\x16.covey.events.v1.LeaseR\x05lease\x122\n" +
 	"\amessage\x18\x02 \x01(\v2\x18.covey.events.v1.MessageR\amessage\x12\x19\n" +
@@ -3185,7 +3473,8 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\vlast_reason\x18\x04 \x01(\tR\n" +
 	"lastReason\x12\x1b\n" +
 	"\tfailed_on\x18\x06 \x01(\tR\bfailedOn\x12\x12\n" +
-	"\x04lost\x18\a \x01(\rR\x04lost\x12\x15\n" +
+	"\x04lost\x18\a \x01(\rR\x04lost\x12\x18\n" +
+	"\acrashes\x18\b \x01(\rR\acrashes\x12\x15\n" +
 	"\x06age_ms\x18\x05 \x01(\x03R\x05ageMs\x12\x1a\n" +
 	"\bposition\x18x \x01(\x04R\bposition\"p\n" +
 	"\x05Batch\x12\x14\n" +
@@ -3261,10 +3550,11 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04seqs\x18\x02 \x03(\x04R\x04seqs\x12\x12\n" +
 	"\x04dead\x18\x03 \x01(\bR\x04dead\x12\x16\n" +
-	"\x06except\x18\x04 \x03(\x04R\x06except\"3\n" +
+	"\x06except\x18\x04 \x03(\x04R\x06except\"_\n" +
 	"\aRedrive\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
-	"\x04seqs\x18\x02 \x03(\x04R\x04seqs\"t\n" +
+	"\x04seqs\x18\x02 \x03(\x04R\x04seqs\x12*\n" +
+	"\x11retries_within_ms\x18\x03 \x01(\x03R\x0fretriesWithinMs\"t\n" +
 	"\x04Feed\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x12\n" +
@@ -3330,7 +3620,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\breceipts\x18\x01 \x03(\v2\x18.covey.events.v1.ReceiptR\breceipts\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05moved\x18\x03 \x01(\x04R\x05moved\x12\x14\n" +
-	"\x05fired\x18\x04 \x03(\tR\x05fired\"\xee\x01\n" +
+	"\x05fired\x18\x04 \x03(\tR\x05fired\"\xcd\x02\n" +
 	"\tQueueInfo\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x14\n" +
 	"\x05ready\x18\x02 \x01(\x04R\x05ready\x12\x18\n" +
@@ -3340,7 +3630,28 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x0eoldest_unix_ms\x18\x06 \x01(\x03R\foldestUnixMs\x12\x14\n" +
 	"\x05bytes\x18\a \x01(\x04R\x05bytes\x12\x16\n" +
 	"\x06newest\x18\b \x01(\x04R\x06newest\x12\x1b\n" +
-	"\bupcoming\x18\xf4\x03 \x01(\x04R\bupcoming\"\xaf\x01\n" +
+	"\bupcoming\x18\xf4\x03 \x01(\x04R\bupcoming\x12)\n" +
+	"\x04hold\x18\t \x01(\v2\x15.covey.events.v1.HoldR\x04hold\x122\n" +
+	"\afailing\x18\n" +
+	" \x01(\v2\x18.covey.events.v1.FailingR\afailing\"\xfb\x01\n" +
+	"\x04Hold\x124\n" +
+	"\x06reason\x18\x01 \x01(\x0e2\x1c.covey.events.v1.Hold.ReasonR\x06reason\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\x01R\x05limit\x12\x17\n" +
+	"\abase_us\x18\x03 \x01(\x03R\x06baseUs\x12\x1b\n" +
+	"\tlatest_us\x18\x04 \x01(\x03R\blatestUs\"q\n" +
+	"\x06Reason\x12\x16\n" +
+	"\x12REASON_UNSPECIFIED\x10\x00\x12\x11\n" +
+	"\rREASON_PAUSED\x10\x01\x12\x18\n" +
+	"\x14REASON_MAX_IN_FLIGHT\x10\x02\x12\x0f\n" +
+	"\vREASON_RATE\x10\x03\x12\x11\n" +
+	"\rREASON_WINDOW\x10\x04\"\x93\x01\n" +
+	"\aFailing\x12\x14\n" +
+	"\x05count\x18\x01 \x01(\x04R\x05count\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1a\n" +
+	"\battempts\x18\x03 \x01(\rR\battempts\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x1a\n" +
+	"\bblocking\x18\x05 \x01(\x04R\bblocking\x12\x12\n" +
+	"\x04keys\x18\x06 \x03(\tR\x04keys\"\xaf\x01\n" +
 	"\n" +
 	"StreamInfo\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x14\n" +
@@ -3351,7 +3662,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x06newest\x18\x06 \x01(\x04R\x06newest\":\n" +
 	"\x06Cursor\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x1a\n" +
-	"\bposition\x18\x02 \x01(\x04R\bposition\"\x8a\x03\n" +
+	"\bposition\x18\x02 \x01(\x04R\bposition\"\xa4\x03\n" +
 	"\x06Stored\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x18\n" +
@@ -3366,7 +3677,8 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x06reason\x18\a \x01(\tR\x06reason\x12\x12\n" +
 	"\x04node\x18\b \x01(\tR\x04node\x12\x12\n" +
 	"\x04lost\x18\t \x01(\rR\x04lost\x12\x1b\n" +
-	"\tfailed_on\x18\f \x01(\tR\bfailedOn\x12\x1a\n" +
+	"\tfailed_on\x18\f \x01(\tR\bfailedOn\x12\x18\n" +
+	"\acrashes\x18\r \x01(\rR\acrashes\x12\x1a\n" +
 	"\bposition\x18x \x01(\x04R\bposition*n\n" +
 	"\aVerdict\x12\x17\n" +
 	"\x13VERDICT_UNSPECIFIED\x10\x00\x12\x10\n" +
@@ -3394,88 +3706,94 @@ func file_events_eventspb_model_proto_rawDescGZIP() []byte {
 	return file_events_eventspb_model_proto_rawDescData
 }
 
-var file_events_eventspb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_events_eventspb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_events_eventspb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_events_eventspb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_events_eventspb_model_proto_goTypes = []any{
 	(Verdict)(0),        // 0: covey.events.v1.Verdict
 	(State)(0),          // 1: covey.events.v1.State
-	(*Message)(nil),     // 2: covey.events.v1.Message
-	(*ObjectName)(nil),  // 3: covey.events.v1.ObjectName
-	(*KafkaRecord)(nil), // 4: covey.events.v1.KafkaRecord
-	(*KafkaHeader)(nil), // 5: covey.events.v1.KafkaHeader
-	(*Append)(nil),      // 6: covey.events.v1.Append
-	(*Receipt)(nil),     // 7: covey.events.v1.Receipt
-	(*Lease)(nil),       // 8: covey.events.v1.Lease
-	(*Settle)(nil),      // 9: covey.events.v1.Settle
-	(*Delivery)(nil),    // 10: covey.events.v1.Delivery
-	(*Batch)(nil),       // 11: covey.events.v1.Batch
-	(*Record)(nil),      // 12: covey.events.v1.Record
-	(*Item)(nil),        // 13: covey.events.v1.Item
-	(*Condition)(nil),   // 14: covey.events.v1.Condition
-	(*Put)(nil),         // 15: covey.events.v1.Put
-	(*Timer)(nil),       // 16: covey.events.v1.Timer
-	(*Delete)(nil),      // 17: covey.events.v1.Delete
-	(*Change)(nil),      // 18: covey.events.v1.Change
-	(*Subscribe)(nil),   // 19: covey.events.v1.Subscribe
-	(*Unsubscribe)(nil), // 20: covey.events.v1.Unsubscribe
-	(*Purge)(nil),       // 21: covey.events.v1.Purge
-	(*Redrive)(nil),     // 22: covey.events.v1.Redrive
-	(*Feed)(nil),        // 23: covey.events.v1.Feed
-	(*Trim)(nil),        // 24: covey.events.v1.Trim
-	(*Drop)(nil),        // 25: covey.events.v1.Drop
-	(*Forget)(nil),      // 26: covey.events.v1.Forget
-	(*Referrer)(nil),    // 27: covey.events.v1.Referrer
-	(*Txn)(nil),         // 28: covey.events.v1.Txn
-	(*Bounds)(nil),      // 29: covey.events.v1.Bounds
-	(*Outcome)(nil),     // 30: covey.events.v1.Outcome
-	(*QueueInfo)(nil),   // 31: covey.events.v1.QueueInfo
-	(*StreamInfo)(nil),  // 32: covey.events.v1.StreamInfo
-	(*Cursor)(nil),      // 33: covey.events.v1.Cursor
-	(*Stored)(nil),      // 34: covey.events.v1.Stored
-	nil,                 // 35: covey.events.v1.Message.AttributesEntry
-	nil,                 // 36: covey.events.v1.Txn.CauseEntry
-	(*Piece)(nil),       // 37: covey.events.v1.Piece
+	(Hold_Reason)(0),    // 2: covey.events.v1.Hold.Reason
+	(*Message)(nil),     // 3: covey.events.v1.Message
+	(*ObjectName)(nil),  // 4: covey.events.v1.ObjectName
+	(*KafkaRecord)(nil), // 5: covey.events.v1.KafkaRecord
+	(*KafkaHeader)(nil), // 6: covey.events.v1.KafkaHeader
+	(*Append)(nil),      // 7: covey.events.v1.Append
+	(*Receipt)(nil),     // 8: covey.events.v1.Receipt
+	(*Lease)(nil),       // 9: covey.events.v1.Lease
+	(*Settle)(nil),      // 10: covey.events.v1.Settle
+	(*Delivery)(nil),    // 11: covey.events.v1.Delivery
+	(*Batch)(nil),       // 12: covey.events.v1.Batch
+	(*Record)(nil),      // 13: covey.events.v1.Record
+	(*Item)(nil),        // 14: covey.events.v1.Item
+	(*Condition)(nil),   // 15: covey.events.v1.Condition
+	(*Put)(nil),         // 16: covey.events.v1.Put
+	(*Timer)(nil),       // 17: covey.events.v1.Timer
+	(*Delete)(nil),      // 18: covey.events.v1.Delete
+	(*Change)(nil),      // 19: covey.events.v1.Change
+	(*Subscribe)(nil),   // 20: covey.events.v1.Subscribe
+	(*Unsubscribe)(nil), // 21: covey.events.v1.Unsubscribe
+	(*Purge)(nil),       // 22: covey.events.v1.Purge
+	(*Redrive)(nil),     // 23: covey.events.v1.Redrive
+	(*Feed)(nil),        // 24: covey.events.v1.Feed
+	(*Trim)(nil),        // 25: covey.events.v1.Trim
+	(*Drop)(nil),        // 26: covey.events.v1.Drop
+	(*Forget)(nil),      // 27: covey.events.v1.Forget
+	(*Referrer)(nil),    // 28: covey.events.v1.Referrer
+	(*Txn)(nil),         // 29: covey.events.v1.Txn
+	(*Bounds)(nil),      // 30: covey.events.v1.Bounds
+	(*Outcome)(nil),     // 31: covey.events.v1.Outcome
+	(*QueueInfo)(nil),   // 32: covey.events.v1.QueueInfo
+	(*Hold)(nil),        // 33: covey.events.v1.Hold
+	(*Failing)(nil),     // 34: covey.events.v1.Failing
+	(*StreamInfo)(nil),  // 35: covey.events.v1.StreamInfo
+	(*Cursor)(nil),      // 36: covey.events.v1.Cursor
+	(*Stored)(nil),      // 37: covey.events.v1.Stored
+	nil,                 // 38: covey.events.v1.Message.AttributesEntry
+	nil,                 // 39: covey.events.v1.Txn.CauseEntry
+	(*Piece)(nil),       // 40: covey.events.v1.Piece
 }
 var file_events_eventspb_model_proto_depIdxs = []int32{
-	35, // 0: covey.events.v1.Message.attributes:type_name -> covey.events.v1.Message.AttributesEntry
-	4,  // 1: covey.events.v1.Message.kafka:type_name -> covey.events.v1.KafkaRecord
-	37, // 2: covey.events.v1.Message.pieces:type_name -> covey.events.v1.Piece
-	3,  // 3: covey.events.v1.Message.input:type_name -> covey.events.v1.ObjectName
-	3,  // 4: covey.events.v1.Message.output:type_name -> covey.events.v1.ObjectName
-	5,  // 5: covey.events.v1.KafkaRecord.headers:type_name -> covey.events.v1.KafkaHeader
-	8,  // 6: covey.events.v1.Settle.lease:type_name -> covey.events.v1.Lease
+	38, // 0: covey.events.v1.Message.attributes:type_name -> covey.events.v1.Message.AttributesEntry
+	5,  // 1: covey.events.v1.Message.kafka:type_name -> covey.events.v1.KafkaRecord
+	40, // 2: covey.events.v1.Message.pieces:type_name -> covey.events.v1.Piece
+	4,  // 3: covey.events.v1.Message.input:type_name -> covey.events.v1.ObjectName
+	4,  // 4: covey.events.v1.Message.output:type_name -> covey.events.v1.ObjectName
+	6,  // 5: covey.events.v1.KafkaRecord.headers:type_name -> covey.events.v1.KafkaHeader
+	9,  // 6: covey.events.v1.Settle.lease:type_name -> covey.events.v1.Lease
 	0,  // 7: covey.events.v1.Settle.verdict:type_name -> covey.events.v1.Verdict
-	8,  // 8: covey.events.v1.Delivery.lease:type_name -> covey.events.v1.Lease
-	2,  // 9: covey.events.v1.Delivery.message:type_name -> covey.events.v1.Message
-	10, // 10: covey.events.v1.Batch.deliveries:type_name -> covey.events.v1.Delivery
-	2,  // 11: covey.events.v1.Record.message:type_name -> covey.events.v1.Message
-	16, // 12: covey.events.v1.Put.timer:type_name -> covey.events.v1.Timer
-	13, // 13: covey.events.v1.Change.old:type_name -> covey.events.v1.Item
-	13, // 14: covey.events.v1.Change.new:type_name -> covey.events.v1.Item
-	14, // 15: covey.events.v1.Txn.conditions:type_name -> covey.events.v1.Condition
-	9,  // 16: covey.events.v1.Txn.settles:type_name -> covey.events.v1.Settle
-	15, // 17: covey.events.v1.Txn.puts:type_name -> covey.events.v1.Put
-	17, // 18: covey.events.v1.Txn.deletes:type_name -> covey.events.v1.Delete
-	6,  // 19: covey.events.v1.Txn.appends:type_name -> covey.events.v1.Append
-	19, // 20: covey.events.v1.Txn.subscribes:type_name -> covey.events.v1.Subscribe
-	20, // 21: covey.events.v1.Txn.unsubscribes:type_name -> covey.events.v1.Unsubscribe
-	21, // 22: covey.events.v1.Txn.purges:type_name -> covey.events.v1.Purge
-	22, // 23: covey.events.v1.Txn.redrives:type_name -> covey.events.v1.Redrive
-	25, // 24: covey.events.v1.Txn.drops:type_name -> covey.events.v1.Drop
-	26, // 25: covey.events.v1.Txn.forgets:type_name -> covey.events.v1.Forget
-	23, // 26: covey.events.v1.Txn.feeds:type_name -> covey.events.v1.Feed
-	24, // 27: covey.events.v1.Txn.trims:type_name -> covey.events.v1.Trim
-	36, // 28: covey.events.v1.Txn.cause:type_name -> covey.events.v1.Txn.CauseEntry
-	29, // 29: covey.events.v1.Txn.bounds:type_name -> covey.events.v1.Bounds
-	7,  // 30: covey.events.v1.Outcome.receipts:type_name -> covey.events.v1.Receipt
-	33, // 31: covey.events.v1.StreamInfo.cursors:type_name -> covey.events.v1.Cursor
-	1,  // 32: covey.events.v1.Stored.state:type_name -> covey.events.v1.State
-	2,  // 33: covey.events.v1.Stored.message:type_name -> covey.events.v1.Message
-	34, // [34:34] is the sub-list for method output_type
-	34, // [34:34] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	9,  // 8: covey.events.v1.Delivery.lease:type_name -> covey.events.v1.Lease
+	3,  // 9: covey.events.v1.Delivery.message:type_name -> covey.events.v1.Message
+	11, // 10: covey.events.v1.Batch.deliveries:type_name -> covey.events.v1.Delivery
+	3,  // 11: covey.events.v1.Record.message:type_name -> covey.events.v1.Message
+	17, // 12: covey.events.v1.Put.timer:type_name -> covey.events.v1.Timer
+	14, // 13: covey.events.v1.Change.old:type_name -> covey.events.v1.Item
+	14, // 14: covey.events.v1.Change.new:type_name -> covey.events.v1.Item
+	15, // 15: covey.events.v1.Txn.conditions:type_name -> covey.events.v1.Condition
+	10, // 16: covey.events.v1.Txn.settles:type_name -> covey.events.v1.Settle
+	16, // 17: covey.events.v1.Txn.puts:type_name -> covey.events.v1.Put
+	18, // 18: covey.events.v1.Txn.deletes:type_name -> covey.events.v1.Delete
+	7,  // 19: covey.events.v1.Txn.appends:type_name -> covey.events.v1.Append
+	20, // 20: covey.events.v1.Txn.subscribes:type_name -> covey.events.v1.Subscribe
+	21, // 21: covey.events.v1.Txn.unsubscribes:type_name -> covey.events.v1.Unsubscribe
+	22, // 22: covey.events.v1.Txn.purges:type_name -> covey.events.v1.Purge
+	23, // 23: covey.events.v1.Txn.redrives:type_name -> covey.events.v1.Redrive
+	26, // 24: covey.events.v1.Txn.drops:type_name -> covey.events.v1.Drop
+	27, // 25: covey.events.v1.Txn.forgets:type_name -> covey.events.v1.Forget
+	24, // 26: covey.events.v1.Txn.feeds:type_name -> covey.events.v1.Feed
+	25, // 27: covey.events.v1.Txn.trims:type_name -> covey.events.v1.Trim
+	39, // 28: covey.events.v1.Txn.cause:type_name -> covey.events.v1.Txn.CauseEntry
+	30, // 29: covey.events.v1.Txn.bounds:type_name -> covey.events.v1.Bounds
+	8,  // 30: covey.events.v1.Outcome.receipts:type_name -> covey.events.v1.Receipt
+	33, // 31: covey.events.v1.QueueInfo.hold:type_name -> covey.events.v1.Hold
+	34, // 32: covey.events.v1.QueueInfo.failing:type_name -> covey.events.v1.Failing
+	2,  // 33: covey.events.v1.Hold.reason:type_name -> covey.events.v1.Hold.Reason
+	36, // 34: covey.events.v1.StreamInfo.cursors:type_name -> covey.events.v1.Cursor
+	1,  // 35: covey.events.v1.Stored.state:type_name -> covey.events.v1.State
+	3,  // 36: covey.events.v1.Stored.message:type_name -> covey.events.v1.Message
+	37, // [37:37] is the sub-list for method output_type
+	37, // [37:37] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_events_eventspb_model_proto_init() }
@@ -3501,8 +3819,8 @@ func file_events_eventspb_model_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_events_eventspb_model_proto_rawDesc), len(file_events_eventspb_model_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   35,
+			NumEnums:      3,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1272,7 +1272,9 @@ type InspectRequest struct {
 	// If set, the response holds only the sizes of this app's data.
 	SizesOf string `protobuf:"bytes,2,opt,name=sizes_of,json=sizesOf,proto3" json:"sizes_of,omitempty"`
 	// Announces messages for the queue whose name is prefix, if it exists.
-	Upcoming      *Upcoming `protobuf:"bytes,500,opt,name=upcoming,proto3" json:"upcoming,omitempty"`
+	Upcoming *Upcoming `protobuf:"bytes,500,opt,name=upcoming,proto3" json:"upcoming,omitempty"`
+	// Asks for QueueInfo.failing.
+	Failing       bool `protobuf:"varint,3,opt,name=failing,proto3" json:"failing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1326,6 +1328,13 @@ func (x *InspectRequest) GetUpcoming() *Upcoming {
 		return x.Upcoming
 	}
 	return nil
+}
+
+func (x *InspectRequest) GetFailing() bool {
+	if x != nil {
+		return x.Failing
+	}
+	return false
 }
 
 // Upcoming is how many more messages a sender is about to append. They count in the metrics for some
@@ -2206,11 +2215,12 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\x05total\x18\x03 \x01(\x04R\x05total\x12\x1f\n" +
 	"\vtotal_bytes\x18\x04 \x01(\x04R\n" +
 	"totalBytes\x12)\n" +
-	"\x10witness_revision\x18\x05 \x01(\x04R\x0fwitnessRevision\"{\n" +
+	"\x10witness_revision\x18\x05 \x01(\x04R\x0fwitnessRevision\"\x95\x01\n" +
 	"\x0eInspectRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x19\n" +
 	"\bsizes_of\x18\x02 \x01(\tR\asizesOf\x126\n" +
-	"\bupcoming\x18\xf4\x03 \x01(\v2\x19.covey.events.v1.UpcomingR\bupcoming\">\n" +
+	"\bupcoming\x18\xf4\x03 \x01(\v2\x19.covey.events.v1.UpcomingR\bupcoming\x12\x18\n" +
+	"\afailing\x18\x03 \x01(\bR\afailing\">\n" +
 	"\bUpcoming\x12\x16\n" +
 	"\x06sender\x18\x01 \x01(\x04R\x06sender\x12\x1a\n" +
 	"\bmessages\x18\x02 \x01(\x04R\bmessages\"\xf9\x01\n" +

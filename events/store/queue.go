@@ -69,6 +69,9 @@ func (w *writeTxn) settle(s *eventspb.Settle, c leasedMessage) {
 		if s.GetLost() {
 			h.Lost++
 		}
+		if s.GetCrashed() {
+			h.Crashes++
+		}
 		w.postpone(q.GetWaiting(), seq, h, msg, s.GetDelayMs())
 	case eventspb.Verdict_VERDICT_RELEASE:
 		h.Reason = cmp.Or(s.GetReason(), h.GetReason())
@@ -130,6 +133,9 @@ func (w *writeTxn) redrive(r *eventspb.Redrive) uint64 {
 		return 0
 	}
 	q := w.queue(r.GetQueue())
+	if ms := r.GetRetriesWithinMs(); ms > 0 {
+		return w.hastenRetries(q.GetWaiting(), ms)
+	}
 	seqs := r.GetSeqs()
 	if len(seqs) == 0 {
 		w.each(messages, number(nil, q.GetDead().GetId()), nil, func(key, _ []byte) bool {
@@ -148,6 +154,7 @@ func (w *writeTxn) redrive(r *eventspb.Redrive) uint64 {
 		// FailedOn stays, because it shows that the message has passed its trigger's filter.
 		h.Attempt = 1
 		h.Lost = 0
+		h.Crashes = 0
 		h.Reason = ""
 		h.AcceptedMs = w.state.GetClockMs()
 		q.Last = w.next(q.GetLast())
@@ -155,6 +162,27 @@ func (w *writeTxn) redrive(r *eventspb.Redrive) uint64 {
 		moved++
 	}
 	return moved
+}
+
+// hastenRetries makes the messages due that wait after a failure. Those that their sender has delayed stay.
+func (w *writeTxn) hastenRetries(list *storepb.MessageList, withinMs int64) uint64 {
+	var seqs []uint64
+	for p := range w.dueWithin(w.state.GetClockMs(), withinMs) {
+		if p.messageList != list.GetId() {
+			continue
+		}
+		if h, _ := w.message(p.messageList, p.Seq); h.GetReason() != "" {
+			seqs = append(seqs, p.Seq)
+		}
+		if len(seqs) == w.bounds.bulk {
+			break
+		}
+	}
+	for _, seq := range seqs {
+		h, msg := w.message(list.GetId(), seq)
+		w.postpone(list, seq, h, msg, 0)
+	}
+	return uint64(len(seqs))
 }
 
 // dropQueue removes a queue and the subscriptions that feed it.

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store/storepb"
 )
@@ -71,7 +72,7 @@ func (v *view) stored(queue string, seq uint64, value []byte) *eventspb.Stored {
 	}
 	return &eventspb.Stored{
 		Queue: queue, Seq: seq, Attempt: h.GetAttempt(), Message: msg, Position: h.GetPosition(),
-		AcceptedMs: h.GetAcceptedMs(), DueMs: h.GetDueMs(), Reason: h.GetReason(), Lost: h.GetLost(), FailedOn: h.GetFailedOn(),
+		AcceptedMs: h.GetAcceptedMs(), DueMs: h.GetDueMs(), Reason: h.GetReason(), Lost: h.GetLost(), Crashes: h.GetCrashes(), FailedOn: h.GetFailedOn(),
 	}
 }
 
@@ -200,6 +201,53 @@ func (st *Store) NextDue(nowMs int64) (ms int64, ok bool, err error) {
 		})
 	})
 	return ms, ok, err
+}
+
+// dueWithin yields the delayed messages of all queues that become due within so many milliseconds, in time order.
+func (v *view) dueWithin(nowMs, ms int64) iter.Seq[DuePoint] {
+	return func(yield func(DuePoint) bool) {
+		v.each(due, nil, dueKey(nowMs+1, 0, 0), func(key, _ []byte) bool {
+			p := duePoint(key)
+			return p.Ms-nowMs <= ms && yield(p)
+		})
+	}
+}
+
+// maxFailingKeys is how many keys Failing names for a queue.
+const maxFailingKeys = 3
+
+// Failing describes the messages that keep failing, by queue. It looks at the 10,000 delayed messages that are due first.
+func (st *Store) Failing(nowMs int64) (map[string]*eventspb.Failing, error) {
+	found := map[string]*eventspb.Failing{}
+	err := st.read(func(v *view) {
+		seen := 0
+		for p := range v.dueWithin(nowMs, events.MaxBackoff.Milliseconds()) {
+			if seen++; seen > maxDueScan {
+				return
+			}
+			h, _ := v.message(p.messageList, p.Seq)
+			owner := &storepb.Owner{}
+			if h.GetAttempt() <= h.GetLost()+events.FailingAfter || !v.read(owners, number(nil, p.messageList), owner) {
+				continue
+			}
+			f := found[owner.GetQueue()]
+			if f == nil {
+				f = &eventspb.Failing{Id: h.GetId(), Attempts: h.GetAttempt() - h.GetLost() - 1, Reason: h.GetReason()}
+				found[owner.GetQueue()] = f
+			}
+			f.Count++
+			if h.GetKey() == "" {
+				continue
+			}
+			v.each(order, text(number(nil, p.messageList), h.GetKey()), orderKey(p.messageList, h.GetKey(), p.Seq+1), func(_, _ []byte) bool {
+				if f.Blocking++; f.Blocking <= maxFailingKeys {
+					f.Keys = append(f.Keys, h.GetKey())
+				}
+				return false
+			})
+		}
+	})
+	return found, err
 }
 
 // Browse lists messages of a queue, or finds one by its id.

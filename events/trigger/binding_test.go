@@ -88,7 +88,8 @@ func TestPoliciesFollowTheDefinitions(t *testing.T) {
 func TestRulesFollowTheDefinitions(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)
-	if r := s.rule("async/shop/pack"); r.Function != "pack" || r.ResultRetention != ResultRetention || r.Retry != dispatch.DefaultRetry() {
+	patient := dispatch.Retry{Attempts: 3, Patient: true, MinBackoff: 10 * time.Second, MaxBackoff: time.Hour, MaxAge: 6 * time.Hour}
+	if r := s.rule("async/shop/pack"); r.Function != "pack" || r.ResultRetention != ResultRetention || r.Retry != patient {
 		t.Errorf("async calls without settings: %+v", r)
 	}
 	if r := s.rule("trigger/shop/t"); r != nil {

@@ -110,12 +110,15 @@ func WithDefaults(t *clusterpb.Trigger) *clusterpb.Trigger {
 	if k.normalize != nil {
 		k.normalize(t)
 	}
-	if r := t.GetRetry(); r.GetMaxBackoffMs() == 0 && r.GetMinBackoffMs() > defaultMaxBackoff {
-		r.MaxBackoffMs = r.GetMinBackoffMs()
-	}
+	r := t.GetRetry()
 	if t.GetReceiver() != "" {
-		t.Retry.Attempts = cmp.Or(t.Retry.Attempts, dispatch.SendAttempts)
+		r.Attempts = cmp.Or(r.Attempts, dispatch.SendAttempts)
 	}
+	var maxBackoff uint64 = defaultMaxBackoff
+	if r.GetAttempts() == 0 {
+		maxBackoff = patientMaxBackoff
+	}
+	r.MaxBackoffMs = cmp.Or(r.GetMaxBackoffMs(), max(maxBackoff, r.GetMinBackoffMs()))
 	settings.SetDefaults()
 	return t
 }

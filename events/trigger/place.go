@@ -27,10 +27,19 @@ func (b *Bindings) placePolicy(view *state.View, t *clusterpb.Trigger, rule *dis
 	p.Place = func(s *eventspb.Stored) events.Placement {
 		qualifier, key, draw := rule.Route(s.GetMessage(), s.GetAttempt())
 		v, err := b.view().Resolve(app, name, qualifier, state.Pick(state.KeyHash(rule.App, rule.Function, cmp.Or(key, draw))))
-		if err != nil || v.Config.GetDurable() { // any node can report the error, or start an execution
+		if err != nil { // any node can report the error
 			return events.Placement{}
 		}
-		return b.placement(v)
+		var p events.Placement
+		if !v.Config.GetDurable() { // any node can start an execution
+			p = b.placement(v)
+			p.Timeout = v.Timeout()
+			if dispatch.Watched(s.GetMessage()) && v.Config.GetTimeoutIsDefault() {
+				p.Timeout = max(p.Timeout, state.MapTimeout(b.view().App(app)))
+			}
+		}
+		p.Rate = b.rate(v)
+		return p
 	}
 }
 
@@ -43,7 +52,20 @@ func (b *Bindings) placeDurable(s *eventspb.Stored) events.Placement {
 	if err != nil {
 		return events.Placement{}
 	}
-	return b.placement(v)
+	p := b.placement(v)
+	if kind, _, _, _ := events.Split(s.GetQueue()); kind != events.KindRun { // a replay's execution has been admitted
+		p.Rate = b.rate(v)
+	}
+	return p
+}
+
+// rate returns the rate of a version's function.
+func (b *Bindings) rate(v *state.Version) events.Rate {
+	f := b.view().Function(v.Key.App, v.Key.Function)
+	if f == nil {
+		return events.Rate{}
+	}
+	return events.Rate{Function: f.Key(), PerSecond: f.Rate().GetPerSecond(), Burst: int(f.Rate().GetBurst())}
 }
 
 // placement returns where a version's events may run.

@@ -9,7 +9,6 @@ import (
 	"net/url"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -21,9 +20,8 @@ import (
 
 // This file declares the settings that several kinds share.
 
-const defaultAttempts = 3
-
-const defaultMaxBackoff = 2 * setting.Minute
+// The default of maxBackoff is longer unless attempts is set, so that the default attempts span hours.
+const defaultMaxBackoff, patientMaxBackoff = 2 * setting.Minute, setting.Hour
 
 // maxBody bounds a payload that is stored in a trigger.
 const maxBody = 64 << 10
@@ -89,9 +87,9 @@ func deliverySettings(t *clusterpb.Trigger) setting.List {
 	t.Retry = r
 	return setting.List{
 		{Name: "maxConcurrency", Value: &t.MaxConcurrency, Min: 1, Max: 1_000_000, Help: "maximum number of events in progress across the cluster"},
-		{Name: "attempts", Value: &r.Attempts, Default: strconv.Itoa(defaultAttempts), Min: 1, Max: 1000, Help: "number of attempts before an event is dead-lettered"},
+		{Name: "attempts", Value: &r.Attempts, Min: 1, Max: 1000, Help: "number of attempts before an event is dead-lettered; by default 12, but 3 for timeouts, crashes, jobs and schedules"},
 		{Name: "minBackoff", Value: duration(&r.MinBackoffMs), Default: "10s", Max: setting.Day, Help: "minimum delay before a retry"},
-		{Name: "maxBackoff", Value: duration(&r.MaxBackoffMs), Default: setting.Millis(defaultMaxBackoff).String(), Max: setting.Day, Help: "maximum delay before a retry"},
+		{Name: "maxBackoff", Value: duration(&r.MaxBackoffMs), Max: setting.Day, Help: "maximum delay before a retry; by default 1h, or 2m if attempts is set"},
 		{Name: "maxAge", Value: duration(&r.MaxAgeMs), Default: "6h", Max: 365 * setting.Day, Help: "how long an event is retried after its first attempt, or an asynchronous call after it was accepted"},
 		{Name: "onSuccess", Value: destinationValue(&t.OnSuccess), Help: "destination for a record of each processed event: KIND/NAME or a URL"},
 		{Name: "onFailure", Value: destinationValue(&t.OnFailure), Help: "destination for a record of each failed event: KIND/NAME or a URL"},

@@ -18,7 +18,7 @@ func (s Setting) Usage() string {
 		notes = append(notes, "default "+s.Default)
 	}
 	for i, n := range []uint64{s.Min, s.Max} {
-		bound := map[string]any{"int": n, "duration": Millis(n), "size": Bytes(n)}[s.Type()]
+		bound := map[string]any{"int": n, "number": n, "duration": Millis(n), "size": Bytes(n)}[s.Type()]
 		if bound != nil && n > 1 {
 			notes = append(notes, fmt.Sprint([]string{"at least ", "at most "}[i], bound))
 		}

@@ -28,13 +28,16 @@ const (
 	maxItems    = 64
 )
 
+// MinNumber is the least value of a *float64 setting, which needs a Max. As a rate, it is about one a day.
+const MinNumber = 0.00001
+
 // Setting declares one setting and binds it to a variable.
 type Setting struct {
 	// Name is the YAML key, in camel case. The other spellings derive from it.
 	Name string
 	// Help is a lower-case phrase without a full stop.
 	Help string
-	// Value is a *string, *bool, *uint32, *[]string, *map[string]string, *Millis, *Bytes,
+	// Value is a *string, *bool, *uint32, *float64, *[]string, *map[string]string, *Millis, *Bytes,
 	// *JSON or Text. Use **uint32 when 0 differs from "not set".
 	Value any
 	// Default is written as on the command line.
@@ -140,6 +143,8 @@ func (s Setting) Type() string {
 		return "bool"
 	case *uint32, **uint32:
 		return "int"
+	case *float64:
+		return "number"
 	case *Millis:
 		return "duration"
 	case *Bytes:
@@ -181,6 +186,10 @@ func (s Setting) Set(text string) (err error) {
 	case **uint32:
 		*v = new(uint32)
 		**v, err = parseCount(text)
+	case *float64:
+		if *v, err = strconv.ParseFloat(text, 64); err != nil {
+			return errors.New("must be a number, such as 5 or 0.5")
+		}
 	case *Millis:
 		*v, err = parseMillis(text)
 	case *Bytes:
@@ -260,6 +269,10 @@ func (s Setting) Check() error {
 		return checkRange(s, v)
 	case *uint32:
 		return checkRange(s, *v)
+	case float64:
+		if !(v >= MinNumber && v <= float64(s.Max)) { // also for NaN
+			return fmt.Errorf("must be between %.5f and %d, not %v", MinNumber, s.Max, v)
+		}
 	case Millis:
 		return checkRange(s, v)
 	case Bytes:

@@ -496,6 +496,27 @@ paths:
         default: {$ref: '#/components/responses/Problem'}
       summary: Redrives dead letters
       tags: [publish]
+  /v1/apps/{app}/backlog/{waiting}/{queue}/retry:
+    post:
+      operationId: retry
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.waiting'}
+        - {$ref: '#/components/parameters/path.queue'}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Moved'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Makes the messages due that wait for a retry (experimental)
+      tags: [publish]
+      x-experimental: true
   /v1/apps/{app}/callbacks:
     post:
       description: It fails with 409 unless an execution waits for it.
@@ -2849,6 +2870,27 @@ paths:
         default: {$ref: '#/components/responses/Problem'}
       summary: Starts or stops draining a node
       tags: [cluster]
+  /v1/nodes/{node}/free-shares:
+    post:
+      description: The node must be down. If it is only cut off, the functions may exceed their limits until its calls end.
+      operationId: freeShares
+      parameters: [{$ref: '#/components/parameters/path.node'}]
+      responses:
+        "200":
+          content:
+            application/json:
+              schema: {properties: {items: {items: {type: string}, type: array}}, required: [items], type: object}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Gives the shares of maxConcurrency that a node has to other nodes at once, and lists their functions (experimental)
+      tags: [cluster]
+      x-experimental: true
   /v1/nodes/{node}/profile:
     get:
       description: 'profile is cpu (the default), heap, allocs or goroutine. A CPU profile takes as long as wait says: 10s by default, and at most 1m.'
@@ -3818,9 +3860,8 @@ components:
           items: {$ref: '#/components/schemas/Provision'}
           type: array
         rate:
-          description: Maximum calls per second that each node accepts (at most 1000000).
-          minimum: 0
-          type: integer
+          description: 'Maximum calls per second: of events and asynchronous calls in the whole cluster, and of other calls on each node (at most 1000000).'
+          type: number
         runtime: {description: '`runtime` of the function.', type: string}
         scratch_bytes:
           description: Disk space for each instance's temporary files, which otherwise count as its memory (at least 16MiB; at most 1024GiB).
@@ -4567,9 +4608,8 @@ components:
           items: {$ref: '#/components/schemas/Provision'}
           type: array
         rate:
-          description: Maximum calls per second that each node accepts (at most 1000000).
-          minimum: 0
-          type: integer
+          description: 'Maximum calls per second: of events and asynchronous calls in the whole cluster, and of other calls on each node (at most 1000000).'
+          type: number
         runtime: {description: '`runtime` of the function.', type: string}
         scratch_bytes:
           description: Disk space for each instance's temporary files, which otherwise count as its memory (at least 16MiB; at most 1024GiB).
@@ -4806,6 +4846,9 @@ components:
         exit_code:
           description: '`job` marks the call of a job. Once that has finished, `exit_code` is 0 if it succeeded, or else the code with which its process exited, if it did.'
           type: integer
+        final:
+          description: '`final` means that the call has failed, and should not be made again: its error was final, or it may run only once.'
+          type: boolean
         finished: {format: date-time, type: string}
         function: {type: string}
         http_status:
@@ -5022,9 +5065,8 @@ components:
           items: {$ref: '#/components/schemas/Provision'}
           type: array
         rate:
-          description: Maximum calls per second that each node accepts (at most 1000000).
-          minimum: 0
-          type: integer
+          description: 'Maximum calls per second: of events and asynchronous calls in the whole cluster, and of other calls on each node (at most 1000000).'
+          type: number
         runtime: {description: '`runtime` of the function.', type: string}
         scratch_bytes:
           description: Disk space for each instance's temporary files, which otherwise count as its memory (at least 16MiB; at most 1024GiB).
@@ -5294,9 +5336,8 @@ components:
           items: {$ref: '#/components/schemas/Provision'}
           type: array
         rate:
-          description: Maximum calls per second that each node accepts (at most 1000000).
-          minimum: 0
-          type: integer
+          description: 'Maximum calls per second: of events and asynchronous calls in the whole cluster, and of other calls on each node (at most 1000000).'
+          type: number
         runtime: {description: '`runtime` of the function.', type: string}
         scratch_bytes:
           description: Disk space for each instance's temporary files, which otherwise count as its memory (at least 16MiB; at most 1024GiB).
@@ -5371,6 +5412,9 @@ components:
         exit_code:
           description: '`job` marks the call of a job. Once that has finished, `exit_code` is 0 if it succeeded, or else the code with which its process exited, if it did.'
           type: integer
+        final:
+          description: '`final` means that the call has failed, and should not be made again: its error was final, or it may run only once.'
+          type: boolean
         finished: {format: date-time, type: string}
         function: {type: string}
         http_status:
@@ -5627,7 +5671,7 @@ components:
       required: [items]
       type: object
     Moved:
-      description: Moved is the number of messages purged or redriven.
+      description: Moved is the number of messages purged, redriven or made due.
       properties: {moved: {minimum: 0, type: integer}}
       required: [moved]
       type: object
@@ -5999,6 +6043,13 @@ components:
           description: '`ready` messages can be delivered now, and `delayed` ones are not yet due. `leased` messages are in flight, and `dead` ones are dead-lettered.'
           minimum: 0
           type: integer
+        held_by:
+          description: '`held_by` names what keeps the ready messages of a trigger waiting, and `hold` explains it in words.'
+          enum: [paused, concurrency, rate, window, nodes]
+          type: string
+        hold:
+          description: '`held_by` names what keeps the ready messages of a trigger waiting, and `hold` explains it in words.'
+          type: string
         kind:
           description: '`kind` is "queue", "trigger", "async" or "send". `name` identifies the queue, trigger or function.'
           type: string
@@ -7064,7 +7115,7 @@ components:
         app: {type: string}
         async: {description: Apply the settings to the function's asynchronous calls., type: boolean}
         attempts:
-          description: Number of attempts before an event is dead-lettered (default 3; at most 1000).
+          description: Number of attempts before an event is dead-lettered; by default 12, but 3 for timeouts, crashes, jobs and schedules (at most 1000).
           minimum: 0
           type: integer
         attributes: {description: '`pattern` that an event''s attributes must match, as in a filter policy of SNS.'}
@@ -7169,7 +7220,10 @@ components:
           description: How long an event is retried after its first attempt, or an asynchronous call after it was accepted (default 6h; at most 365d).
           minimum: 0
           type: integer
-        max_backoff_ms: {description: Maximum delay before a retry (default 2m; at most 24h)., minimum: 0, type: integer}
+        max_backoff_ms:
+          description: Maximum delay before a retry; by default 1h, or 2m if attempts is set (at most 24h).
+          minimum: 0
+          type: integer
         max_concurrency:
           description: Maximum number of events in progress across the cluster (at most 1000000).
           minimum: 0
@@ -7267,7 +7321,7 @@ components:
       properties:
         async: {description: Apply the settings to the function's asynchronous calls., type: boolean}
         attempts:
-          description: Number of attempts before an event is dead-lettered (default 3; at most 1000).
+          description: Number of attempts before an event is dead-lettered; by default 12, but 3 for timeouts, crashes, jobs and schedules (at most 1000).
           minimum: 0
           type: integer
         attributes: {description: '`pattern` that an event''s attributes must match, as in a filter policy of SNS.'}
@@ -7367,7 +7421,10 @@ components:
           description: How long an event is retried after its first attempt, or an asynchronous call after it was accepted (default 6h; at most 365d).
           minimum: 0
           type: integer
-        max_backoff_ms: {description: Maximum delay before a retry (default 2m; at most 24h)., minimum: 0, type: integer}
+        max_backoff_ms:
+          description: Maximum delay before a retry; by default 1h, or 2m if attempts is set (at most 24h).
+          minimum: 0
+          type: integer
         max_concurrency:
           description: Maximum number of events in progress across the cluster (at most 1000000).
           minimum: 0

@@ -56,7 +56,7 @@ func TestTriggersBindFunctionsToSources(t *testing.T) {
 	do(s, "PUT", ordersPath, n.deployer, `{}`)
 	made := into[wire.Trigger](t, do(s, "PUT", packPath, n.deployer,
 		`{"function":"echo:1","queue":"orders","batch":10,"pattern":{"detail":{"total":[{"numeric":[">",5]}]}},"on_failure":"topic/lost"}`), http.StatusOK)
-	if made.Queue != "orders" || made.Function != "echo:1" || made.Attempts != 3 || made.Format != "auto" ||
+	if made.Queue != "orders" || made.Function != "echo:1" || made.MinBackoffMS != 10_000 || made.Format != "auto" ||
 		len(made.Warnings) != 1 || !strings.Contains(made.Warnings[0], "there is no topic lost yet") {
 		t.Errorf("made %+v", made)
 	}

@@ -20,7 +20,7 @@ import (
 func setAll(t *testing.T, settings setting.List) {
 	t.Helper()
 	for _, s := range settings {
-		text := map[string]string{"bool": "true", "int": "7", "duration": "7s", "size": "70MiB", "map": "a=b"}[s.Type()]
+		text := map[string]string{"bool": "true", "int": "7", "number": "0.5", "duration": "7s", "size": "70MiB", "map": "a=b"}[s.Type()]
 		if special := map[string]string{"health": "/up", "affinity": "header:X-Id", "base": "python3.13"}[s.Name]; special != "" {
 			text = special
 		} else if s.Choices != nil {

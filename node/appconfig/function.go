@@ -82,7 +82,7 @@ func Function(c *clusterpb.VersionConfig) setting.List {
 		{Name: "maxInstances", Value: &c.MaxInstances, Max: maxInstances, Help: "maximum number of instances across the cluster; by default limited by memory"},
 		{Name: "maxQueued", Value: &c.MaxQueued, Max: 1_000_000, Default: strconv.Itoa(state.DefaultQueue), Help: "maximum number of calls waiting for an instance; 0 disables waiting"},
 		{Name: "maxConcurrency", Value: &c.MaxConcurrency, Max: 1_000_000, Help: "maximum number of running calls across the cluster; by default unlimited"},
-		{Name: "rate", Value: &rate.PerSecond, Min: 1, Max: 1_000_000, Help: "maximum calls per second that each node accepts"},
+		{Name: "rate", Value: &rate.PerSecond, Max: 1_000_000, Help: "maximum calls per second: of events and asynchronous calls in the whole cluster, and of other calls on each node"},
 		{Name: "burst", Value: &rate.Burst, Min: 1, Max: 1_000_000, Help: "number of calls that the rate limit admits at once"},
 
 		{

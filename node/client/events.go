@@ -97,6 +97,13 @@ func (c *Client) Purge(ctx context.Context, app, kind, name string, in wire.Sele
 	return out.Moved, err
 }
 
+// RetryNow makes the messages due that wait for a retry, and returns the count. They keep their order and their attempts.
+func (c *Client) RetryNow(ctx context.Context, app, kind, name string) (uint64, error) {
+	var out wire.Moved
+	err := c.fetch(ctx, http.MethodPost, appPath(app, "backlog", kind, name, "retry"), wire.Selection{}, &out, true)
+	return out.Moved, err
+}
+
 // Redrive requeues dead letters with their attempts reset and returns the count.
 func (c *Client) Redrive(ctx context.Context, app, kind, name string, seqs ...uint64) (uint64, error) {
 	var out wire.Moved

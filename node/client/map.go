@@ -146,7 +146,7 @@ type MapOptions struct {
 	// otherwise keeps them for a day. Sync runs beside the other functions. An error ends the run.
 	Sync func() error
 	// Failure, if set, gets each failed input at once, before its turn. With final false, it gets
-	// the run's first failed attempt of a call that goes on.
+	// the run's first failed attempt of a call that goes on, and each failed call that Map will make again.
 	Failure func(_ MapResult, final bool)
 	// Progress, if set, is called ten times a second.
 	Progress func(MapProgress)
@@ -173,7 +173,8 @@ func (o *MapOptions) validate() error {
 
 // Map calls a function asynchronously for each input, until inputs is closed and all have a result.
 // Its memory grows neither with their number nor with their size. A failed input does not stop the
-// others, and is no error of Map.
+// others, and is no error of Map. It gets a second call at the end, or when it holds the run back, unless its
+// failure is final; see [wire.Invocation.Final].
 //
 // If ctx ends or an error ends the run, Map cancels its calls, also the running
 // ones. As every asynchronous call, an input may run twice if its node dies, but it has one result.

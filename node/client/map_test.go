@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -153,6 +154,9 @@ func (q *fakeQueue) lookUp(w http.ResponseWriter, r *http.Request) {
 			call.Status = wire.InvocationRunning
 		case strings.Contains(input, "fail") && !q.fixed:
 			call.Status, call.Node, call.Error = wire.InvocationFailed, "n2", []byte(`{"errorType":"Oops","errorMessage":"no luck"}`)
+			call.Final = true
+		case strings.Contains(input, "outage") && !q.fixed:
+			call.Status, call.Attempts, call.Reason = wire.InvocationFailed, 3, "the database is down"
 		case q.drops > 0:
 			q.drops--
 			call.Status, call.Dropped = wire.InvocationFailed, true
@@ -496,6 +500,41 @@ func TestBadInputOfABatchFailsAlone(t *testing.T) {
 	calls := []string{`["fail"]`, "[1,[2],3]", `[4,"fail"]`, "[4]", "[7]"}
 	if err != nil || !slices.Equal(got, want) || !slices.Equal(q.submitted, calls) || len(q.calls) > 0 {
 		t.Errorf("got %q, %v, from the calls %q, of which %d are left", got, err, q.submitted, len(q.calls))
+	}
+}
+
+func TestMapTriesAFailureOnceMore(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		recovers, endless bool
+	}{"at the end": {true, false}, "while it waits for inputs": {true, true}, "in vain": {false, false}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			q := newFakeQueue()
+			inputs := make(chan client.MapInput, 2)
+			inputs <- client.MapInput{Number: 1, Body: []byte("outage")}
+			inputs <- client.MapInput{Number: 2, Body: []byte("a")}
+			end := sync.OnceFunc(func() { close(inputs) })
+			if !tc.endless {
+				end()
+			}
+			var first *client.MapResult
+			progress, err := mapper(t, 0, q).Map(t.Context(), inputs, client.MapOptions{
+				Call: client.Call{Function: "f"}, Run: "run", Sync: saves,
+				Failure: func(client.MapResult, bool) { q.with(func() { q.fixed = tc.recovers }) },
+				Result: func(r client.MapResult) error {
+					first = cmp.Or(first, &r)
+					end()
+					return nil
+				},
+			})
+			if err != nil || (first.Err == nil) != tc.recovers || first.Call.Attempts < 3 || progress.Succeeded+progress.Failed != 2 {
+				t.Errorf("got %+v, %+v, %v", first, progress, err)
+			}
+			if slices.Sort(q.submitted); !slices.Equal(q.submitted, []string{"a", "outage", "outage"}) || len(q.calls) > 0 {
+				t.Errorf("submitted %q, and left %d", q.submitted, len(q.calls))
+			}
+		})
 	}
 }
 

@@ -29,7 +29,11 @@ func (r *mapRun) ended(c *mapCall, found *wire.FoundInvocation) {
 		return
 	}
 	status.Error = nil // it may have a long stack
+	status.Attempts += c.spent
 	c.status = &status
+	if r.setsAside(c, failure) {
+		return
+	}
 	r.progress.countCall(c.status)
 	held := mapCharge{stored: status.Bytes, expected: status.Bytes + callOverhead}
 	switch {
@@ -225,7 +229,7 @@ func (r *mapRun) release(ctx context.Context) {
 				r.window.backlog.UsedBytes -= c.charge.stored
 				r.window.charge(c, mapCharge{})
 				if c.again {
-					r.putFresh(&mapCall{id: c.id, items: c.items, input: c.input, alone: c.alone, repeats: c.repeats + 1})
+					r.putFresh(&mapCall{id: c.id, items: c.items, input: c.input, alone: c.alone, repeats: c.repeats + 1, spent: c.spent})
 				} else {
 					delete(r.unreleased, c.id)
 				}

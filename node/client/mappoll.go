@@ -359,6 +359,9 @@ func (r *mapRun) cleanUp(ctx context.Context) error {
 		}
 		r.progress.Left--
 	}
+	for _, f := range r.aside { // a resumed run makes them again
+		r.releases = append(r.releases, f.mapCall)
+	}
 	if err == nil {
 		_ = r.syncAndRelease(ctx, idsOf(r.releases)) // the results expire, and a resumed run releases them
 	}

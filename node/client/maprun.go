@@ -48,8 +48,11 @@ type mapRun struct {
 	poller    mapPoller
 	downloads []*mapCall
 	fetching  int
-	finished  map[int]*mapItem // by position, until they are reported
-	releases  []*mapCall
+	// aside holds the failed calls that get a second try, oldest first. lastBusy is when the run last had a call beside them.
+	aside    []mapFailure
+	lastBusy time.Time
+	finished map[int]*mapItem // by position, until they are reported
+	releases []*mapCall
 	// unreleased has the IDs of all these calls.
 	unreleased map[string]bool
 	// releasing is set while a request is under way, and releaseDue once it is time for the next.
@@ -94,6 +97,8 @@ type mapCall struct {
 	// again means that the call is repeated after its release, and repeats how often it has been.
 	again   bool
 	repeats int
+	// spent counts the attempts of the failed call that this one repeats.
+	spent uint32
 	// running is when the call was first seen running with that many attempts, or zero.
 	running  time.Time
 	attempts uint32
@@ -178,6 +183,7 @@ func (r *mapRun) loop(ctx context.Context) error {
 
 // advance moves every input as far as it can go without waiting.
 func (r *mapRun) advance(ctx context.Context) error {
+	r.resumeAside(time.Now())
 	if err := r.report(); err != nil {
 		return err
 	}
@@ -270,9 +276,15 @@ func (r *mapRun) finish(item *mapItem, earlier bool) {
 	if r.Failure != nil {
 		r.Failure(item.MapResult, true)
 	}
+	r.countFirstFailure(item)
+}
+
+// countFirstFailure stops the run once the inputs that StopAfter looks at have all failed.
+func (r *mapRun) countFirstFailure(item *mapItem) {
 	if !item.first {
 		return
 	}
+	item.first = false
 	r.firstFailed++
 	if r.firstFailed == r.StopAfter && !r.succeeded && r.hasMore() {
 		r.stopped = true

@@ -239,3 +239,11 @@ func (c *Client) removeNode(ctx context.Context, node, query string, progress fu
 		}
 	}
 }
+
+// FreeShares gives the shares of maxConcurrency that a node has to other nodes at once, and returns their functions
+// as APP/NAME. It fails with [ErrConflict] if the node is up. If it is only cut off, the functions may exceed their limits.
+func (c *Client) FreeShares(ctx context.Context, node string) ([]string, error) {
+	var out wire.List[string]
+	err := c.fetch(ctx, http.MethodPost, "/v1/nodes/"+url.PathEscape(node)+"/free-shares", nil, &out, true)
+	return out.Items, err
+}

@@ -28,6 +28,12 @@ func (c *Client) Backlog(ctx context.Context, app string) (*wire.Backlog, error)
 	return &out, c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/backlog", nil, &out, true)
 }
 
+// Retry makes the messages due that wait for a retry.
+func (c *Client) Retry(ctx context.Context, app, waiting, queue string) (*wire.Moved, error) {
+	var out wire.Moved
+	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/backlog/"+url.PathEscape(waiting)+"/"+url.PathEscape(queue)+"/retry", nil, &out, true)
+}
+
 // LookUpInvocations returns the status of several asynchronous calls, with their responses if those are small.
 func (c *Client) LookUpInvocations(ctx context.Context, app string, in wire.InvocationLookup) (*wire.FoundInvocations, error) {
 	var out wire.FoundInvocations

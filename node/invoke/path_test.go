@@ -652,7 +652,7 @@ func TestLimitersEndWithTheirAppAndFunction(t *testing.T) {
 		t.Helper()
 		w.path.ForgetDeleted()
 		_, app := w.path.limits.apps.Load(state.AppName("default"))
-		_, function := w.path.limits.rates.Load(state.FunctionKey{App: "default", Name: "f"})
+		_, function := w.path.limits.rates.Load(rateKey{function: state.FunctionKey{App: "default", Name: "f"}})
 		if app != want || function != want {
 			t.Errorf("the app has a limiter: %v, the function: %v, want %v", app, function, want)
 		}

@@ -216,10 +216,7 @@ func memoryOf(view *state.View, ver *state.Version) (memory, maxMemory int64) {
 
 // watchedTimeout returns a version's executor.Spec.WatchedTimeout.
 func watchedTimeout(view *state.View, ver *state.Version) time.Duration {
-	timeout := state.DefaultMapTimeout
-	if app := view.App(ver.Key.App); app != nil && app.Limits.GetTimeoutMs() > 0 {
-		timeout = min(timeout, time.Duration(app.Limits.GetTimeoutMs())*time.Millisecond)
-	}
+	timeout := state.MapTimeout(view.App(ver.Key.App))
 	if !ver.Config.GetTimeoutIsDefault() || ver.Config.GetDurable() || timeout <= ver.Timeout() {
 		return 0
 	}
@@ -289,7 +286,7 @@ func KeyOf(key state.VersionKey) executor.Key {
 // functions. Without limits, it costs one comparison.
 type limits struct {
 	apps  sync.Map // state.AppName → *appLimits
-	rates sync.Map // state.FunctionKey → *functionRate
+	rates sync.Map // rateKey → *functionRate
 }
 
 // ForgetDeleted drops the limiters of deleted apps and functions.
@@ -301,39 +298,51 @@ func (p *Path) ForgetDeleted() {
 		}
 	}
 	for key := range p.limits.rates.Range {
-		if p.cfg.View().StoredFunction(key.(state.FunctionKey)) == nil {
+		if p.cfg.View().StoredFunction(key.(rateKey).function) == nil {
 			p.limits.rates.Delete(key)
 		}
 	}
 }
 
-// functionRate is the token bucket that all versions of a function share.
-type functionRate struct {
-	perSecond, burst uint32
-	bucket           *rate.Limiter
+type rateKey struct {
+	function state.FunctionKey
+	events   bool
 }
 
-// allow takes a token if the function has a rate limit.
-func (l *limits) allow(t *target) error {
-	r := t.rate
-	if r == nil {
+// functionRate is the token bucket that all versions of a function share.
+type functionRate struct {
+	perSecond float64
+	burst     uint32
+	bucket    *rate.Limiter
+}
+
+// allow takes a token if the function has a rate limit. The broker has done that for the events that it leases. Those
+// of an engine outside the cluster get an equal part of the rate on each of so many nodes.
+func (l *limits) allow(t *target, call *plugins.Call, nodes int) error {
+	if t.rate == nil || call.Leased {
 		return nil
 	}
-	key := t.version.Key.FunctionKey()
+	key := rateKey{t.version.Key.FunctionKey(), call.Queue != ""}
+	perSecond := t.rate.GetPerSecond()
+	burst := t.rate.GetBurst()
+	if key.events {
+		perSecond /= float64(nodes)
+		burst /= uint32(nodes)
+	}
 	found, _ := l.rates.Load(key)
 	f, ok := found.(*functionRate)
-	if !ok || f.perSecond != r.GetPerSecond() || f.burst != r.GetBurst() {
-		f = &functionRate{r.GetPerSecond(), r.GetBurst(), newBucket(r.GetPerSecond(), r.GetBurst())}
+	if !ok || f.perSecond != perSecond || f.burst != burst {
+		f = &functionRate{perSecond, burst, newBucket(perSecond, burst)}
 		l.rates.Store(key, f)
 	}
 	if !f.bucket.Allow() {
-		return limitReached(t.name, "the function's rate limit", r.GetPerSecond(), "rate in covey.yaml")
+		return limitReached(t.name, "the function's rate limit", perSecond, "rate in covey.yaml")
 	}
 	return nil
 }
 
-func limitReached(function, limit string, value uint32, flag string) error {
-	reason := fmt.Sprintf("%s of %d on this node is reached; retry later or raise it with `%s`", limit, value, flag)
+func limitReached[T uint32 | float64](function, limit string, value T, flag string) error {
+	reason := fmt.Sprintf("%s of %v on this node is reached; retry later or raise it with `%s`", limit, value, flag)
 	return &plugins.BusyError{Function: function, Reason: reason, RetryAfter: retryAfter}
 }
 
@@ -354,8 +363,8 @@ type appLimits struct {
 }
 
 // newBucket returns a token bucket whose burst is at least one second's worth of calls.
-func newBucket(perSecond, burst uint32) *rate.Limiter {
-	return rate.NewLimiter(rate.Limit(perSecond), int(max(burst, perSecond)))
+func newBucket(perSecond float64, burst uint32) *rate.Limiter {
+	return rate.NewLimiter(rate.Limit(perSecond), max(int(burst), int(perSecond), 1))
 }
 
 // enter admits one call under its app's limits. It returns a function that releases the
@@ -386,7 +395,7 @@ func (l *limits) of(app *state.App) *appLimits {
 	}
 	a := &appLimits{app: app}
 	if per := app.Limits.GetInvocationsPerSecond(); per > 0 {
-		a.rate = newBucket(per, app.Limits.GetBurst())
+		a.rate = newBucket(float64(per), app.Limits.GetBurst())
 	}
 	l.apps.Store(app.Name, a)
 	return a

@@ -168,6 +168,10 @@ type Failure struct {
 	Stack string
 	// ExitCode is not 0 if a process exited: its status, or 128 plus the signal that killed it.
 	ExitCode int
+	// Final means that an event or an asynchronous call must not be retried.
+	Final bool
+	// RetryAfter, if not 0, replaces the backoff before its next attempt. It is sent in milliseconds.
+	RetryAfter time.Duration
 }
 
 var _ Appender = (*Failure)(nil)
@@ -189,8 +193,17 @@ func (m *Failure) AppendTo(b []byte) []byte {
 	b = AppendString(b, cut(m.Type))
 	b = AppendString(b, cut(m.Message))
 	b = AppendString(b, cut(m.Stack))
-	if m.ExitCode > 0 {
-		b = AppendUint(b, uint64(m.ExitCode))
+	advice := m.Final || m.RetryAfter > 0
+	if m.ExitCode > 0 || advice {
+		b = AppendUint(b, uint64(max(m.ExitCode, 0)))
+	}
+	if advice {
+		var final uint64
+		if m.Final {
+			final = 1
+		}
+		b = AppendUint(b, final)
+		b = AppendUint(b, uint64(math.Ceil(float64(max(m.RetryAfter, 0))/float64(time.Millisecond))))
 	}
 	return b
 }
@@ -203,6 +216,8 @@ func (m *Failure) Parse(body []byte) error {
 	m.Message = d.String()
 	m.Stack = d.String()
 	m.ExitCode = int(min(d.Uint(), math.MaxInt32))
+	m.Final = d.Uint() != 0
+	m.RetryAfter = time.Duration(min(d.Uint(), math.MaxInt32)) * time.Millisecond
 	return d.Err()
 }
 

@@ -17,6 +17,7 @@ import (
 	"math"
 	"runtime/debug"
 	"strings"
+	"time"
 
 	"github.com/hashicorp/go-plugin"
 	"google.golang.org/grpc"
@@ -50,6 +51,10 @@ type Error struct {
 	// Type is a short, stable name such as "NotFound".
 	Type    string
 	Message string
+	// Final means that an event or an asynchronous call is not retried. Otherwise RetryAfter, if it is
+	// positive, replaces the backoff before the next attempt. Both apply only to a [Function]'s own error.
+	Final      bool
+	RetryAfter time.Duration
 }
 
 // Error returns the type and the message.
@@ -103,7 +108,10 @@ func (s *server) Invoke(ctx context.Context, req *Request) (resp *Response, _ er
 	}()
 	resp, err := s.impl.Invoke(context.WithValue(ctx, invocationKey{}, invocation{req, &s.platform}), req)
 	if typed, ok := errors.AsType[*Error](err); ok {
-		return errorResponse(typed.Type, typed.Message), nil
+		failed := errorResponse(typed.Type, typed.Message)
+		failed.Error.Final = typed.Final
+		failed.Error.RetryAfterMs = uint64(max(typed.RetryAfter.Milliseconds(), 0))
+		return failed, nil
 	}
 	if err != nil {
 		return errorResponse("Error", err.Error()), nil

@@ -349,6 +349,10 @@ func decode(s setting.Setting, n *yaml.Node) error {
 		if n.ShortTag() != "!!bool" {
 			return errors.New("must be true or false")
 		}
+	case "number":
+		if n.ShortTag() != "!!int" && n.ShortTag() != "!!float" || s.Set(n.Value) != nil || !s.IsSet() {
+			return errors.New("must be a number above 0")
+		}
 	case "int":
 		parsed := n.ShortTag() == "!!int" && s.Set(n.Value) == nil
 		if !parsed || s.Min > 0 && !s.IsSet() {

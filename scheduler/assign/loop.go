@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -71,6 +72,8 @@ type Loop struct {
 	log     zerolog.Logger
 	metrics *metrics
 	woken   chan struct{}
+	// waiting is the latest waits.first, which is never modified. It is nil unless Run runs.
+	waiting atomic.Pointer[map[wait]time.Time]
 }
 
 // New validates cfg and returns a Loop. Call Run to start it.
@@ -96,6 +99,7 @@ func (l *Loop) Wake() { wake.Up(l.woken) }
 // member a 15s grace period.
 func (l *Loop) Run(ctx context.Context) {
 	r := &run{Loop: l, first: make(map[state.NodeID]time.Time), waits: waits{confirmed: l.cfg.Settled}}
+	defer l.waiting.Store(nil)
 	timer := time.NewTimer(tick)
 	defer timer.Stop()
 	failures := 0
@@ -162,6 +166,7 @@ func (r *run) once(ctx context.Context) error {
 	live := r.liveness(view, now)
 	unreachable := unreachableMembers(view, live, now)
 	due := r.waits.observe(view, now)
+	r.waiting.Store(new(r.waits.first))
 	minute := now.Truncate(time.Minute)
 	turned := r.windowed && !minute.Equal(r.minute)
 	unchanged := view == r.planned && slices.Equal(unreachable, r.unreachable)

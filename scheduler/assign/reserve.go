@@ -1,10 +1,13 @@
 package assign
 
 import (
+	"context"
+	"slices"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 const (
@@ -84,6 +87,69 @@ func ReservationCommands(changes []ReservationChange) []*clusterpb.Command {
 	return cmds
 }
 
+// Release is a share that waits for the calls that its node may still be running.
+type Release struct {
+	Function state.FunctionKey
+	Node     state.NodeID
+	// Left is the longest that it still waits.
+	Left time.Duration
+}
+
+// Releases returns the shares that were waiting at the latest plan, in no particular order. Only the leader has
+// any. It is safe for concurrent use.
+func (l *Loop) Releases() (all []Release) {
+	first := l.waiting.Load()
+	if first == nil {
+		return nil
+	}
+	view := l.cfg.Cluster.View()
+	for w, began := range *first {
+		if r := view.Reservation(w.function); r.Of(w.node).Since == w.since {
+			all = append(all, Release{w.function, w.node, max(releaseTime(r)-time.Since(began), 0)})
+		}
+	}
+	return all
+}
+
+// releaseTime returns how long a node that is cut off may go on using a share.
+func releaseTime(r *state.Reservation) time.Duration { return ReserveLease + r.Longest + reserveGrace }
+
+// FreeShares gives a node's shares to the others without waiting for its calls, and returns their functions. The
+// caller asserts that the node runs none. It blocks until the change is committed.
+func FreeShares(ctx context.Context, cluster Proposer, node state.NodeID) (freed []state.FunctionKey, _ error) {
+	// A share is first taken, and then settled. The planner may do either meanwhile.
+	for range 4 {
+		view, err := cluster.Consistent(ctx)
+		if err != nil {
+			return nil, err
+		}
+		var changes []ReservationChange
+		for _, r := range view.Reservations() {
+			if p := r.Of(node); p.Share+p.Releasing > 0 {
+				changes = append(changes, ReservationChange{r.Function, []state.ShareChange{{Node: node, Settled: p.Since}}})
+				if !slices.Contains(freed, r.Function) {
+					freed = append(freed, r.Function)
+				}
+			}
+		}
+		if changes == nil {
+			return freed, nil
+		}
+		for _, cmd := range ReservationCommands(changes) {
+			if _, err := cluster.Propose(ctx, cmd); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return nil, errdefs.New(errdefs.ErrConflict, "the node keeps getting shares, so it may be up; if it is not, try again in 15 s")
+}
+
+// Proposer reads and changes the cluster's state.
+type Proposer interface {
+	Consistent(ctx context.Context) (*state.View, error)
+	Propose(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.Result, error)
+}
+
 // wait identifies capacity that a node is releasing.
 type wait struct {
 	function state.FunctionKey
@@ -129,5 +195,5 @@ func (w *waits) observe(view *state.View, now time.Time) (due bool) {
 // confirmed the release, or its lease and any call started under it have expired.
 func (w *waits) settled(r *state.Reservation, p state.ReservedShare, now time.Time) bool {
 	first, known := w.first[wait{r.Function, p.Node, p.Since}]
-	return known && (now.Sub(first) >= ReserveLease+r.Longest+reserveGrace || w.confirmed(r.Function, p.Node, p.Since))
+	return known && (now.Sub(first) >= releaseTime(r) || w.confirmed(r.Function, p.Node, p.Since))
 }

@@ -24,6 +24,8 @@ func FileSchema(s setting.Setting) setting.Schema {
 		out["type"] = "boolean"
 	case "int":
 		out = setting.Schema{"type": "integer", "minimum": s.Min, "maximum": cmp.Or(s.Max, math.MaxUint32)}
+	case "number":
+		out = setting.Schema{"type": "number", "minimum": setting.MinNumber, "maximum": s.Max}
 	case "json":
 		out["type"] = []string{"object", "boolean"}
 	case "string":

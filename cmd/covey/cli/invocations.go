@@ -114,7 +114,7 @@ The ID is in the response header X-Covey-Request-Id, and in the output of "covey
 		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			ask := c.Invocation
 			if wait {
-				ask = c.WaitInvocation
+				ask = func(ctx context.Context, app, id string) (*wire.Invocation, error) { return g.await(ctx, c, app, id) }
 			} else if !result {
 				return g.show(cmd.Context(), c, args[0])
 			}

@@ -203,15 +203,46 @@ func (g invocationCommands) invokeAsync(ctx context.Context, c *client.Client, c
 	if err != nil {
 		return fmt.Errorf("read the payload of %s again (the call continues): %w", id, err)
 	}
-	done, err := c.WaitInvocation(ctx, call.App, id)
+	done, err := g.await(ctx, c, call.App, id)
 	if err != nil {
-		return fmt.Errorf("wait for %s (the call continues): %w", id, err)
+		return err
 	}
 	otherInput := done.InputSHA256 != "" && done.InputSHA256 != digest
 	if otherInput || done.Function != call.Function {
 		return usagef("the result of %s belongs to an earlier call, with another function or payload; use a new --request-id or --idempotency-key", id)
 	}
 	return g.showResult(ctx, c, done)
+}
+
+// awaitedAttempts is after how many failed attempts --wait ends, because the next ones take hours.
+const awaitedAttempts = 3
+
+// await waits for a call to finish, and reports each failed attempt. After awaitedAttempts, it returns a function error.
+func (g invocationCommands) await(ctx context.Context, c *client.Client, app, id string) (*wire.Invocation, error) {
+	var failed uint32
+	in, err := c.WatchInvocation(ctx, app, id, func(in *wire.Invocation) bool {
+		ended := in.Attempts
+		if in.Status == wire.InvocationRunning && ended > 0 {
+			ended--
+		}
+		if ended > failed {
+			failed = ended
+			next := "is running"
+			if in.Status != wire.InvocationRunning {
+				next = fmt.Sprint("begins in ", max(time.Until(in.Next), 0).Round(time.Second))
+			}
+			g.say("attempt %d failed: %s; the next %s", failed, cell(in.Reason), next)
+		}
+		return failed < awaitedAttempts || in.Status == wire.InvocationRunning
+	})
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("wait for %s (the call continues): %w", id, err)
+	case !in.Done():
+		return nil, fmt.Errorf("%w: %s has failed %d times, and goes on in the background; see `covey invocation show %[2]s --app %[4]s`, or stop it with `covey invocation cancel`",
+			client.ErrFunction, id, failed, app)
+	}
+	return in, nil
 }
 
 // showResult prints a finished call's response, or returns a function error if it did

@@ -26,6 +26,8 @@ type mapFailures struct {
 	log       func(*wire.Invocation) []string
 	hasLogged bool
 	kinds     []*errorKind
+	// retried holds the errors that were shown for inputs that get another try.
+	retried []string
 	// others counts the inputs whose errors are not among kinds.
 	others int
 }
@@ -50,7 +52,10 @@ func (f *mapFailures) add(r client.MapResult, final bool) {
 	text := cell(strings.TrimSpace(r.Err.Error()))
 	at := slices.IndexFunc(f.kinds, func(k *errorKind) bool { return k.text == text })
 	switch {
+	case !final && (slices.Contains(f.retried, text) || len(f.retried) == maxErrorKinds):
+		return
 	case !final:
+		f.retried = append(f.retried, text)
 		f.say("%s: %s (Covey will try it again)", input, text)
 	case at >= 0:
 		kind := f.kinds[at]

@@ -22,7 +22,7 @@ type nodeCommands struct{ *session }
 
 func (g nodeCommands) command() *cobra.Command {
 	cmd := group("node", "Manage nodes", g.listCommand(), g.showCommand(),
-		g.drainCommand(true), g.drainCommand(false), g.deleteCommand(), g.updateCommand(), g.votersCommand(), g.profileCommand())
+		g.drainCommand(true), g.drainCommand(false), g.deleteCommand(), g.freeSharesCommand(), g.updateCommand(), g.votersCommand(), g.profileCommand())
 	cmd.Long = `A node is one machine of the cluster. Every node takes calls and runs functions, and has a role:
 
     voter      stores every write and elects the leader; a quorum is a majority of the voters
@@ -514,6 +514,26 @@ both directions. It needs no quorum. If a check fails, the exit code is 1.`,
 				return err
 			}
 			return fmt.Errorf("%d of %d checks failed", failed, len(findings))
+		}),
+	}
+}
+
+// freeSharesCommand is `covey node free-shares`.
+func (g nodeCommands) freeSharesCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "free-shares NODE", Short: "Give a dead node's shares of maxConcurrency to the others",
+		Long: `Give a dead node's shares of maxConcurrency to the others.
+
+The cluster cannot tell a dead machine from one that is cut off and still runs calls, so its shares wait
+out each function's timeout. This command ends that wait. Use it only if you know that the machine is off.`,
+		Example: "  covey node free-shares rack-2",
+		Args:    exactly(1, "a node's name or ID"),
+		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			functions, err := c.FreeShares(cmd.Context(), args[0])
+			if err != nil {
+				return fmt.Errorf("free the shares of node %s: %w", args[0], err)
+			}
+			return g.printLine(functions, "shares freed: %s", cmp.Or(strings.Join(functions, ", "), "none"))
 		}),
 	}
 }

@@ -215,7 +215,7 @@ func (r *consumption) process(ctx context.Context, batch []jetstream.Msg) {
 		}
 		for _, m := range batch {
 			d := delivery(r.feed, m)
-			if attempts := r.feed.Trigger.GetRetry().GetAttempts(); d.Lease.Attempt <= attempts+spareDeliveries {
+			if attempts := attemptsOf(r.feed.Trigger.GetRetry()); d.Lease.Attempt <= attempts+spareDeliveries {
 				d.Lease.Attempt = min(d.Lease.Attempt, attempts)
 			}
 			d.Lease.Exclusive = exclusive

@@ -216,7 +216,7 @@ func adjust(ctx context.Context, js jetstream.JetStream, f *connector.Feed, conf
 
 // usable refuses a consumer that would lose messages.
 func usable(f *connector.Feed, config jetstream.ConsumerConfig) error {
-	givesUpEarly := config.MaxDeliver > 0 && config.MaxDeliver < int(f.Trigger.GetRetry().GetAttempts())
+	givesUpEarly := config.MaxDeliver > 0 && config.MaxDeliver < int(attemptsOf(f.Trigger.GetRetry()))
 	if config.AckPolicy != jetstream.AckExplicitPolicy || config.HeadersOnly || givesUpEarly {
 		return connector.Explain(fmt.Errorf("consumer %s would drop messages or their payloads", f.ServerGroup()),
 			"it needs explicit acknowledgments, whole messages, and a max_deliver of -1 or at least the trigger's attempts")

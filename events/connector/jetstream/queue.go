@@ -18,6 +18,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/connector"
+	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/internal/asserted"
@@ -97,7 +98,7 @@ func delivery(f *connector.Feed, m jetstream.Msg) *eventspb.Delivery {
 // mean delays of its retries.
 func retryingMs(r *clusterpb.Retry, deliveries uint64) (ms int64) {
 	least, most := time.Duration(r.GetMinBackoffMs())*time.Millisecond, time.Duration(r.GetMaxBackoffMs())*time.Millisecond
-	for n := 1; n < int(min(deliveries, uint64(r.GetAttempts()))); n++ {
+	for n := 1; n < int(min(deliveries, uint64(attemptsOf(r)))); n++ {
 		ms += (least + backoff.Exponential(least, most, n)).Milliseconds() / 2
 	}
 	return ms
@@ -316,3 +317,6 @@ func (c *client) answer(ctx context.Context, f *connector.Feed, lease *eventspb.
 	}
 	return nil
 }
+
+// attemptsOf returns how many attempts an event gets.
+func attemptsOf(r *clusterpb.Retry) uint32 { return cmp.Or(r.GetAttempts(), dispatch.FewAttempts) }

@@ -657,7 +657,9 @@ type Header struct {
 	// How many deliveries were lost with their nodes. attempt counts those too.
 	Lost uint32 `protobuf:"varint,12,opt,name=lost,proto3" json:"lost,omitempty"`
 	// The node on which the last attempt failed, if known.
-	FailedOn      string `protobuf:"bytes,13,opt,name=failed_on,json=failedOn,proto3" json:"failed_on,omitempty"`
+	FailedOn string `protobuf:"bytes,13,opt,name=failed_on,json=failedOn,proto3" json:"failed_on,omitempty"`
+	// How many attempts timed out or crashed.
+	Crashes       uint32 `protobuf:"varint,15,opt,name=crashes,proto3" json:"crashes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -795,6 +797,13 @@ func (x *Header) GetFailedOn() string {
 		return x.FailedOn
 	}
 	return ""
+}
+
+func (x *Header) GetCrashes() uint32 {
+	if x != nil {
+		return x.Crashes
+	}
+	return 0
 }
 
 // RefCount counts the queued messages that reference a record.
@@ -1120,7 +1129,7 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\n" +
 	"blob_bytes\x18\a \x01(\x03R\tblobBytes\x12\x18\n" +
 	"\abarrier\x18\t \x01(\bR\abarrier\x12/\n" +
-	"\x06pieces\x18\xea\x03 \x03(\v2\x16.covey.events.v1.PieceR\x06pieces\"\x80\x03\n" +
+	"\x06pieces\x18\xea\x03 \x03(\v2\x16.covey.events.v1.PieceR\x06pieces\"\x9a\x03\n" +
 	"\x06Header\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12(\n" +
@@ -1138,7 +1147,8 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	" \x01(\x04R\x06stream\x12\x1a\n" +
 	"\bposition\x18\v \x01(\x04R\bposition\x12\x12\n" +
 	"\x04lost\x18\f \x01(\rR\x04lost\x12\x1b\n" +
-	"\tfailed_on\x18\r \x01(\tR\bfailedOn\":\n" +
+	"\tfailed_on\x18\r \x01(\tR\bfailedOn\x12\x18\n" +
+	"\acrashes\x18\x0f \x01(\rR\acrashes\":\n" +
 	"\bRefCount\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x12\x18\n" +
 	"\atrimmed\x18\x02 \x01(\bR\atrimmed\"\xbd\x01\n" +

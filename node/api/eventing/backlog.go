@@ -170,10 +170,33 @@ func (s *Messages) queueStatus(q *eventspb.QueueInfo) wire.QueueStatus {
 		Kind: string(kind), Name: name, Ready: q.GetReady(), Delayed: q.GetDelayed(), Leased: q.GetLeased(),
 		Dead: q.GetDead(), Bytes: q.GetBytes(),
 	}
+	out.HeldBy, out.Hold = describeHold(q.GetHold())
 	if q.GetOldestUnixMs() > 0 {
 		out.Oldest = time.UnixMilli(q.GetOldestUnixMs()).UTC()
 	}
 	return out
+}
+
+// describeHold returns wire.QueueStatus.HeldBy and Hold. h may be nil.
+func describeHold(h *eventspb.Hold) (heldBy, text string) {
+	if h == nil {
+		return "", ""
+	}
+	switch h.GetReason() {
+	case eventspb.Hold_REASON_PAUSED:
+		return "paused", "its trigger is paused"
+	case eventspb.Hold_REASON_MAX_IN_FLIGHT:
+		return "concurrency", fmt.Sprintf("%v are in progress, the most that maxConcurrency or maxInstances allow on these nodes", h.GetLimit())
+	case eventspb.Hold_REASON_RATE:
+		return "rate", fmt.Sprintf("the function's rate is %v a second", h.GetLimit())
+	case eventspb.Hold_REASON_WINDOW:
+		text = fmt.Sprintf("the queue's window lets %v run at once, and grows only while more finish", h.GetLimit())
+		if h.GetBaseUs() > 0 {
+			text += fmt.Sprintf("; a call takes %d ms, and %d ms without a crowd", h.GetLatestUs()/1000, min(h.GetBaseUs(), h.GetLatestUs())/1000)
+		}
+		return "window", text
+	}
+	return "nodes", "no node that may run them has room, or earlier events with their keys are unfinished"
 }
 
 func (s *Messages) streamStatus(st *eventspb.StreamInfo) wire.StreamStatus {
@@ -281,6 +304,13 @@ func (s *Messages) redrive(c *rest.Request) error {
 	})
 }
 
+// retry serves POST …/retry, which ends the backoff of failed messages.
+func (s *Messages) retry(c *rest.Request) error {
+	return s.move(c, false, func(queue string, _ *wire.Selection) *eventspb.Txn {
+		return &eventspb.Txn{Redrives: []*eventspb.Redrive{{Queue: queue, RetriesWithinMs: events.MaxBackoff.Milliseconds()}}}
+	})
+}
+
 // moveStep is the maximum number of messages that one transaction moves.
 const moveStep = 10_000
 
@@ -296,7 +326,7 @@ func (s *Messages) move(c *rest.Request, dead bool, txn func(queue string, in *w
 	if err != nil {
 		return err
 	}
-	if kind, _, _, _ := events.Split(queue); kind.Durable() && !dead && !in.Dead {
+	if kind, _, _, _ := events.Split(queue); kind.Durable() && !in.Dead && len(txn(queue, &in).GetPurges()) > 0 {
 		return rest.BadRequest("open executions need these messages; use `covey execution stop`")
 	}
 	var out wire.Moved

@@ -92,6 +92,8 @@ func (s *Messages) Routes() []rest.Route {
 		{Method: "GET", Path: waiting, Action: auth.Read, Handle: s.browse, Out: wire.StoredEvents{}, Params: "dead after max"},
 		// Purge deletes messages that are not in flight.
 		{Method: "POST", Path: waiting + "/purge", Action: auth.Deploy, Handle: s.purge, In: wire.Selection{}, Out: wire.Moved{}},
+		// Retry makes the messages due that wait for a retry.
+		{Method: "POST", Path: waiting + "/retry", Action: auth.Deploy, Handle: s.retry, Out: wire.Moved{}},
 		// Redrive redrives dead letters.
 		{Method: "POST", Path: waiting + "/redrive", Action: auth.Deploy, Handle: s.redrive, In: wire.Selection{}, Out: wire.Moved{}},
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/scheduler/assign"
 )
 
 // Health reports on the cluster and its nodes. Package inspect implements and documents it.
@@ -72,6 +74,9 @@ func (s *Cluster) Routes() []rest.Route {
 		{Method: "GET", Path: "/v1/endpoints", Action: auth.Read, On: rest.OnVisible, Handle: s.listEndpoints, Out: wire.List[wire.Endpoint]{}},
 		// Drain starts or stops draining a node.
 		{Method: "POST", Path: "/v1/nodes/{node}/drain", Action: auth.Admin, On: rest.OnCluster, Handle: s.drainNode, In: wire.DrainRequest{}},
+		// FreeShares gives the shares of maxConcurrency that a node has to other nodes at once, and lists their functions. The
+		// node must be down. If it is only cut off, the functions may exceed their limits until its calls end.
+		{Method: "POST", Path: "/v1/nodes/{node}/free-shares", Action: auth.Admin, On: rest.OnCluster, Handle: s.freeShares, Out: wire.List[string]{}},
 		// Profile returns a pprof profile of a node's daemon. profile is cpu (the default), heap, allocs or goroutine. A CPU
 		// profile takes as long as wait says: 10s by default, and at most 1m.
 		{
@@ -219,17 +224,44 @@ func (s *Cluster) drainNode(c *rest.Request) error {
 	return c.NoContent()
 }
 
-// removeNode serves DELETE /v1/nodes/{node}, which retires the node's id.
-func (s *Cluster) removeNode(c *rest.Request) error {
+// freeShares serves POST /v1/nodes/{node}/free-shares.
+func (s *Cluster) freeShares(c *rest.Request) error {
+	id, err := s.nodeOrTombstone(c)
+	if err != nil {
+		return err
+	}
+	up := func(n wire.NodeStatus) bool { return n.ID == string(id) && (n.Alive || n.Error == "") }
+	if slices.ContainsFunc(s.Health.Nodes(c.R.Context()), up) {
+		return rest.Error(http.StatusConflict, wire.CodeConflict, "the node is up, and may be running calls; to move its shares, run `covey node drain`")
+	}
+	freed, err := assign.FreeShares(c.R.Context(), s.Control, id)
+	if err != nil {
+		return err
+	}
+	out := wire.List[string]{Items: []string{}}
+	for _, f := range freed {
+		out.Items = append(out.Items, f.String())
+	}
+	return c.Reply(http.StatusOK, out)
+}
+
+// nodeOrTombstone is like node, but also finds one that was deleted.
+func (s *Cluster) nodeOrTombstone(c *rest.Request) (state.NodeID, error) {
 	id, err := s.node(c)
 	if text := c.R.PathValue("node"); err != nil && rest.FailureOf(err).Status == http.StatusNotFound {
-		for _, gone := range s.Control.View().Tombstones() { // a deletion can be repeated
+		for _, gone := range s.Control.View().Tombstones() {
 			if string(gone.ID) == text || gone.Name == text {
 				id = gone.ID
 				err = nil
 			}
 		}
 	}
+	return id, err
+}
+
+// removeNode serves DELETE /v1/nodes/{node}, which retires the node's id.
+func (s *Cluster) removeNode(c *rest.Request) error {
+	id, err := s.nodeOrTombstone(c) // a deletion can be repeated
 	if err != nil {
 		return err
 	}

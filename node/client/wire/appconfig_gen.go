@@ -73,8 +73,8 @@ type FunctionSpec struct {
 	MaxQueued *uint32 `json:"max_queued,omitempty"`
 	// Maximum number of running calls across the cluster; by default unlimited (at most 1000000).
 	MaxConcurrency uint32 `json:"max_concurrency,omitempty"`
-	// Maximum calls per second that each node accepts (at most 1000000).
-	Rate uint32 `json:"rate,omitempty"`
+	// Maximum calls per second: of events and asynchronous calls in the whole cluster, and of other calls on each node (at most 1000000).
+	Rate float64 `json:"rate,omitempty"`
 	// Number of calls that the rate limit admits at once (at most 1000000).
 	Burst uint32 `json:"burst,omitempty"`
 	// Minimum sandbox level of a node that runs the function (none, hidden, isolated, full; default none).

@@ -119,6 +119,9 @@ type QueueStatus struct {
 	Leased  uint64 `json:"leased"`
 	Dead    uint64 `json:"dead"`
 	Bytes   uint64 `json:"bytes"`
+	// HeldBy names what keeps the ready messages of a trigger waiting, and Hold explains it in words.
+	HeldBy string `json:"held_by,omitempty" enum:"paused,concurrency,rate,window,nodes"`
+	Hold   string `json:"hold,omitempty"`
 	// Oldest is when the oldest live message was accepted.
 	Oldest time.Time `json:"oldest,omitzero"`
 }
@@ -162,7 +165,7 @@ type Selection struct {
 	Dead bool `json:"dead,omitempty"`
 }
 
-// Moved is the number of messages purged or redriven.
+// Moved is the number of messages purged, redriven or made due.
 type Moved struct {
 	Moved uint64 `json:"moved"`
 }

@@ -38,6 +38,8 @@ type Invocation struct {
 	// Reason says why the last attempt failed, or why its response was not kept.
 	Reason   string    `json:"reason,omitempty"`
 	Accepted time.Time `json:"accepted"`
+	// Final means that the call has failed, and should not be made again: its error was final, or it may run only once.
+	Final bool `json:"final,omitempty"`
 	// Next is the time of the next retry.
 	Next     time.Time `json:"next,omitzero"`
 	Finished time.Time `json:"finished,omitzero"`

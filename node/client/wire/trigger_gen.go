@@ -21,11 +21,11 @@ type TriggerSpec struct {
 	Format string `json:"format,omitempty" enum:"auto,raw,lambda,cloudevents,google"`
 	// Maximum number of events in progress across the cluster (at most 1000000).
 	MaxConcurrency uint32 `json:"max_concurrency,omitempty"`
-	// Number of attempts before an event is dead-lettered (default 3; at most 1000).
+	// Number of attempts before an event is dead-lettered; by default 12, but 3 for timeouts, crashes, jobs and schedules (at most 1000).
 	Attempts uint32 `json:"attempts,omitempty"`
 	// Minimum delay before a retry (default 10s; at most 24h).
 	MinBackoffMS uint64 `json:"min_backoff_ms,omitempty"`
-	// Maximum delay before a retry (default 2m; at most 24h).
+	// Maximum delay before a retry; by default 1h, or 2m if attempts is set (at most 24h).
 	MaxBackoffMS uint64 `json:"max_backoff_ms,omitempty"`
 	// How long an event is retried after its first attempt, or an asynchronous call after it was accepted (default 6h; at most 365d).
 	MaxAgeMS uint64 `json:"max_age_ms,omitempty"`

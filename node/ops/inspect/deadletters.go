@@ -7,23 +7,24 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/internal/printable"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// maxDeadQueues is how many queues with dead letters the status names.
+// maxDeadQueues is how many queues with dead letters the status names, and how many with failing messages.
 const maxDeadQueues = 10
 
-// inspectEvents warns of the queues that have given up on messages, notes the calls that wait for a node, and returns all streams.
+// inspectEvents warns of the queues whose messages keep failing or are dead, notes the calls that wait for a node, and returns all streams.
 func (in *Inspector) inspectEvents(ctx context.Context) (alerts []wire.Alert, notes []string, _ []*eventspb.StreamInfo) {
 	ctx, cancel := context.WithTimeout(ctx, storageTimeout)
 	defer cancel()
-	found, err := in.cfg.Events.Inspect(ctx, "")
+	found, err := in.cfg.Events.InspectFailing(ctx)
 	if err != nil {
 		return nil, []string{"the queues could not be checked for dead letters: " + err.Error()}, nil
 	}
 	view := in.cluster.View()
 	notes = awaitingNotes(view, in.cluster, in.cfg.Triggers.DueCalls(view, found.GetQueues()))
-	return deadLetterAlerts(view, found.GetQueues()), notes, found.GetStreams()
+	return append(failingAlerts(view, found.GetQueues()), deadLetterAlerts(view, found.GetQueues())...), notes, found.GetStreams()
 }
 
 func deadLetterAlerts(view *state.View, queues []*eventspb.QueueInfo) (alerts []wire.Alert) {
@@ -46,3 +47,32 @@ func deadLetterAlerts(view *state.View, queues []*eventspb.QueueInfo) (alerts []
 	}
 	return alerts
 }
+
+func failingAlerts(view *state.View, queues []*eventspb.QueueInfo) (alerts []wire.Alert) {
+	for _, q := range queues {
+		kind, app, name := trigger.OwnerOf(view, q.GetQueue())
+		f := q.GetFailing()
+		if f == nil || kind.Durable() {
+			continue
+		}
+		if len(alerts) == maxDeadQueues {
+			return append(alerts, wire.Alert{
+				Severity: wire.Warning, Text: "more queues have events that keep failing",
+				Remedy: "run `covey queue backlog` for each app, beginning with `--app " + app + "`",
+			})
+		}
+		text := fmt.Sprintf("%s/%s of app %s has events that keep failing (%d), such as %s after %d attempts: %s",
+			kind, name, app, f.GetCount(), printable.Text(f.GetId(), maxQuoted), f.GetAttempts(), printable.Text(f.GetReason(), maxQuoted))
+		if f.GetBlocking() > 0 {
+			text += fmt.Sprintf("; they block later events with their keys (%d), such as %.80q", f.GetBlocking(), f.GetKeys())
+		}
+		alerts = append(alerts, wire.Alert{
+			Severity: wire.Warning, Text: text,
+			Remedy: fmt.Sprintf("see `covey queue peek %s/%s --app %s`; after a fix, run `covey queue retry %[1]s/%[2]s --app %[3]s`", kind, name, app),
+		})
+	}
+	return alerts
+}
+
+// maxQuoted limits a text that an alert takes from a function or a sender.
+const maxQuoted = 200

@@ -33,6 +33,7 @@ import (
 	"github.com/covey-dev/covey/node/ops/telemetry/usage"
 	"github.com/covey-dev/covey/node/passon"
 	"github.com/covey-dev/covey/scheduler"
+	"github.com/covey-dev/covey/scheduler/assign"
 )
 
 // Config has the parts of a node that an [Inspector] reads. All fields are required.
@@ -52,6 +53,7 @@ type Config struct {
 	Cluster        *cluster.Cluster
 	Events         *broker.Broker
 	Triggers       *trigger.Bindings
+	Planner        *assign.Loop
 	Durable        *durable.Engine
 	Backfills      *typed.Backfiller
 	Quotas         *quota.Quotas

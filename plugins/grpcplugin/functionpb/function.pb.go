@@ -219,7 +219,11 @@ type Error struct {
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	Stack   string `protobuf:"bytes,3,opt,name=stack,proto3" json:"stack,omitempty"`
 	// True for a panic or an uncaught exception.
-	Unhandled     bool `protobuf:"varint,4,opt,name=unhandled,proto3" json:"unhandled,omitempty"`
+	Unhandled bool `protobuf:"varint,4,opt,name=unhandled,proto3" json:"unhandled,omitempty"`
+	// An event or an asynchronous call that fails with this error is not retried.
+	Final bool `protobuf:"varint,5,opt,name=final,proto3" json:"final,omitempty"`
+	// If not 0, it is retried after so many milliseconds, and at most a day, instead of the usual backoff.
+	RetryAfterMs  uint64 `protobuf:"varint,6,opt,name=retry_after_ms,json=retryAfterMs,proto3" json:"retry_after_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -280,6 +284,20 @@ func (x *Error) GetUnhandled() bool {
 		return x.Unhandled
 	}
 	return false
+}
+
+func (x *Error) GetFinal() bool {
+	if x != nil {
+		return x.Final
+	}
+	return false
+}
+
+func (x *Error) GetRetryAfterMs() uint64 {
+	if x != nil {
+		return x.RetryAfterMs
+	}
+	return 0
 }
 
 type CallRequest struct {
@@ -470,12 +488,14 @@ const file_plugins_grpcplugin_functionpb_function_proto_rawDesc = "" +
 	"\x06status\x18\x05 \x01(\rR\x06status\x1a=\n" +
 	"\x0fAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"i\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa5\x01\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x14\n" +
 	"\x05stack\x18\x03 \x01(\tR\x05stack\x12\x1c\n" +
-	"\tunhandled\x18\x04 \x01(\bR\tunhandled\"\xae\x02\n" +
+	"\tunhandled\x18\x04 \x01(\bR\tunhandled\x12\x14\n" +
+	"\x05final\x18\x05 \x01(\bR\x05final\x12$\n" +
+	"\x0eretry_after_ms\x18\x06 \x01(\x04R\fretryAfterMs\"\xae\x02\n" +
 	"\vCallRequest\x12\x18\n" +
 	"\apayload\x18\x01 \x01(\fR\apayload\x12!\n" +
 	"\fcontent_type\x18\x02 \x01(\tR\vcontentType\x12N\n" +

@@ -2,10 +2,12 @@ package stdio
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"strings"
 	"sync"
 	"time"
@@ -44,6 +46,8 @@ type Stderr struct {
 	line      []byte // the current, unterminated line
 	last      []byte // the last complete line, not yet logged
 	tail      []byte
+	// typed is the error that Failure has found in the last line, or nil.
+	typed *typedError
 }
 
 var _ io.Writer = (*Stderr)(nil)
@@ -102,6 +106,9 @@ type typedError struct {
 	Type    string          `json:"errorType"`
 	Message string          `json:"errorMessage"`
 	Stack   json.RawMessage `json:"stackTrace"` // a string, or a list of lines
+	// Final and RetryAfter, in seconds, say when to retry.
+	Final      bool    `json:"final"`
+	RetryAfter float64 `json:"retryAfterSeconds"`
 }
 
 // Failure returns the error for a failed program. If the last line is a JSON object
@@ -114,9 +121,9 @@ func (s *Stderr) Failure(typ, what string) *covey.Error {
 		s.last = s.line
 		s.line = nil
 	}
-	if e := parseTyped(s.last); e != nil && !s.Live {
+	if s.typed = parseTyped(s.last); s.typed != nil && !s.Live {
 		s.last = nil
-		return e
+		return s.typed.asError()
 	}
 	s.Flush()
 	e := &covey.Error{Type: typ, Message: what, Unhandled: true, Stack: s.Tail()}
@@ -126,11 +133,28 @@ func (s *Stderr) Failure(typ, what string) *covey.Error {
 	return e
 }
 
-// Exited is [Stderr.Failure] for a program that exited with a status other than 0.
-func (s *Stderr) Exited(status int) *covey.Error {
+// exitDataError is EX_DATAERR of sysexits.h: the input was wrong.
+const exitDataError = 65
+
+// Exited is [Stderr.Failure] for a program that exited with a status other than 0. The error is final after
+// exitDataError. The JSON object may also have "final" or "retryAfterSeconds".
+func (s *Stderr) Exited(status int) error {
 	e := s.Failure("ExitCode", fmt.Sprintf("exit status %d", status))
 	e.ExitCode = status
-	return e
+	asked := cmp.Or(s.typed, new(typedError))
+	delay := time.Duration(min(asked.RetryAfter, math.MaxInt32) * float64(time.Second))
+	return Advise(e, asked.Final || status == exitDataError, delay)
+}
+
+// Advise marks err as final, or else with a delay if that is positive.
+func Advise(err error, final bool, delay time.Duration) error {
+	switch {
+	case final:
+		return covey.Final(err)
+	case delay > 0:
+		return covey.RetryAfter(err, delay)
+	}
+	return err
 }
 
 // Tail returns the most recent output, starting at a line boundary if possible.
@@ -151,7 +175,7 @@ func lastLines(s string, n int) string {
 	return strings.Join(lines[max(len(lines)-n, 0):], "\n")
 }
 
-func parseTyped(line []byte) *covey.Error {
+func parseTyped(line []byte) *typedError {
 	line = bytes.TrimSpace(line)
 	if len(line) == 0 || line[0] != '{' {
 		return nil
@@ -160,6 +184,10 @@ func parseTyped(line []byte) *covey.Error {
 	if err := json.Unmarshal(line, &e); err != nil || e.Type == "" {
 		return nil
 	}
+	return &e
+}
+
+func (e *typedError) asError() *covey.Error {
 	var lines []string
 	var stack string
 	if json.Unmarshal(e.Stack, &lines) == nil {

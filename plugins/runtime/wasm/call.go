@@ -9,11 +9,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tetratelabs/wazero/experimental"
+	"github.com/tetratelabs/wazero/sys"
+
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
-	"github.com/tetratelabs/wazero/experimental"
-	"github.com/tetratelabs/wazero/sys"
 )
 
 // grace is how long a module that polls for cancellation gets to exit on its own.
@@ -34,7 +35,9 @@ type call struct {
 	guest   context.Context // cancelling it stops the module
 	abort   context.CancelCauseFunc
 	failure *covey.Error // set by covey.fail
-	reply   []byte       // from the last host call
+	// retryAfter is set by covey.retry_after. A negative one means never.
+	retryAfter time.Duration
+	reply      []byte // from the last host call
 }
 
 // callKey is the context key that host functions use to find the call.
@@ -93,7 +96,7 @@ func (c *call) outcome(err error) error {
 		return cause
 	case c.failure != nil:
 		c.stderr.Flush()
-		return c.failure
+		return stdio.Advise(c.failure, c.retryAfter < 0, c.retryAfter)
 	case err == nil, errors.As(err, &exit) && exit.ExitCode() == 0:
 		c.stderr.Flush()
 		return nil

@@ -24,6 +24,9 @@
 //	fail(type, type_len, message, message_len)
 //	    Fails the call with a typed error, regardless of the exit status. The module
 //	    should exit afterwards.
+//	retry_after(milliseconds)
+//	    Asks for the next attempt of an event after that delay, if the module also calls
+//	    fail. A negative number makes the failure final.
 //	log(level, message, message_len)
 //	    Logs one entry, which may span lines. Levels: 0 trace, 1 debug, 2 info, 3 warn,
 //	    4 error.

@@ -43,6 +43,9 @@ func exportHost(ctx context.Context, r wazero.Runtime) error {
 		{"fail", 4, nil, func(c *call, m api.Module, stack []uint64) {
 			c.failure = &covey.Error{Type: text(m, stack[0], stack[1]), Message: text(m, stack[2], stack[3])}
 		}},
+		{"retry_after", 1, nil, func(c *call, _ api.Module, stack []uint64) {
+			c.retryAfter = time.Duration(int32(stack[0])) * time.Millisecond
+		}},
 		{"log", 3, nil, func(c *call, m api.Module, stack []uint64) {
 			level := levels[min(uint64(uint32(stack[0])), uint64(len(levels)-1))]
 			c.host.log.Entry(c.requestID, level, text(m, stack[1], stack[2]))

@@ -81,9 +81,9 @@ func (c *call) invoke() (output []byte, err error) {
 func (c *call) finish(output []byte, err error) {
 	switch {
 	case err != nil && c.stream != nil:
-		_ = c.stream.Fail(failureOf(err))
+		_ = c.stream.Fail(c.failure(err))
 	case err != nil:
-		_ = c.in.Fail(nil, failureOf(err))
+		_ = c.in.Fail(nil, c.failure(err))
 	case c.stream != nil:
 		_ = c.stream.Close()
 	default:

@@ -160,7 +160,8 @@ func SetResultName(ctx context.Context, name string) {
 
 // SetStatus sets the HTTP status on routes that forward it. An error status does not
 // fail such a call, but a nested call's caller gets it as an error. A status outside of
-// 200 to 599 fails any call, except for 0, which means the default.
+// 200 to 599 fails any call, except for 0, which means the default. If the handler also returns an error, a status
+// from 400 to 499 makes that [Final], except for 408 and 429.
 func SetStatus(ctx context.Context, status int) {
 	if status < 0 || status > math.MaxUint16 {
 		status = math.MaxUint16 // a conversion could make it valid

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -62,6 +63,33 @@ func (e *Error) Is(target error) bool {
 	return ok && e.Platform && t.Platform && e.Type == t.Type
 }
 
+// Final marks a handler's error as one that a retry cannot fix, such as a declined card. An event or an asynchronous
+// call then fails at once, with the type and the message of err. Final returns nil if err is nil.
+func Final(err error) error {
+	if err == nil {
+		return nil
+	}
+	return &retryError{error: err, final: true}
+}
+
+// RetryAfter asks for the next attempt of an event or an asynchronous call after delay, instead of the usual backoff. The
+// attempt still counts, and the longest delay is a day. RetryAfter returns nil if err is nil.
+func RetryAfter(err error, delay time.Duration) error {
+	if err == nil {
+		return nil
+	}
+	return &retryError{error: err, delay: max(delay, time.Millisecond)}
+}
+
+// retryError says when to retry after the error that it wraps.
+type retryError struct {
+	error
+	final bool
+	delay time.Duration
+}
+
+func (e *retryError) Unwrap() error { return e.error }
+
 // panicError wraps a recovered panic.
 type panicError struct {
 	value any
@@ -70,10 +98,22 @@ type panicError struct {
 
 func (e *panicError) Error() string { return fmt.Sprint("panic: ", e.value) }
 
-// The two functions below carry errors across the process boundary, one each way.
-
 // failureOf converts a handler's error to its wire form.
 func failureOf(err error) *frame.Failure {
+	var retry *retryError
+	if !errors.As(err, &retry) {
+		return describe(err)
+	}
+	if err == error(retry) { //nolint:errorlint // The mark adds nothing to the message.
+		err = retry.error
+	}
+	f := describe(err)
+	f.Final = retry.final
+	f.RetryAfter = retry.delay
+	return f
+}
+
+func describe(err error) *frame.Failure {
 	var p *panicError
 	var typed *Error
 	switch {
@@ -111,4 +151,14 @@ func errorOf(f *frame.Failure) *Error {
 		Type: f.Type, Message: f.Message, Stack: f.Stack,
 		Platform: f.Kind == frame.KindPlatform, Unhandled: f.Kind == frame.KindUnhandled,
 	}
+}
+
+// failure is failureOf for the error of c's handler, which may also have blamed the request with a status.
+func (c *call) failure(err error) *frame.Failure {
+	const badRequest, requestTimeout, tooManyRequests, serverError = 400, 408, 429, 500
+	f := failureOf(err)
+	s := c.result.Status
+	blames := s >= badRequest && s < serverError && s != requestTimeout && s != tooManyRequests
+	f.Final = f.Final || blames && f.Kind == frame.KindFunction && f.RetryAfter == 0
+	return f
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"strconv"
 	"time"
@@ -20,6 +21,9 @@ import (
 
 //go:wasmimport covey fail
 func hostFail(typ, message string)
+
+//go:wasmimport covey retry_after
+func hostRetryAfter(milliseconds int32)
 
 //go:wasmimport covey ask
 func hostAsk(request string, payload *byte, payloadLen uint32) uint64
@@ -82,7 +86,7 @@ func serve(run func(*call) ([]byte, error), opts []Option) {
 		cancel()
 	}()
 	output, err := run(c)
-	exitOn(err)
+	exitWith(c, err)
 	_, err = (*streamWriter)(c).Write(output)
 	exitOn(err)
 	for _, f := range o.shutdown {
@@ -93,12 +97,20 @@ func serve(run func(*call) ([]byte, error), opts []Option) {
 
 // exitOn fails the call and exits if err is not nil. Panics need no handling, because
 // the host reads the trace from stderr.
-func exitOn(err error) {
+func exitOn(err error) { exitWith(new(call), err) }
+
+// exitWith is exitOn for the error of c's handler.
+func exitWith(c *call, err error) {
 	if err == nil {
 		return
 	}
-	f := failureOf(err)
+	f := c.failure(err)
 	hostFail(f.Type, f.Message)
+	if f.Final {
+		hostRetryAfter(-1)
+	} else if f.RetryAfter > 0 {
+		hostRetryAfter(int32(min(f.RetryAfter.Milliseconds(), math.MaxInt32)))
+	}
 	os.Exit(1)
 }
 

@@ -60,7 +60,7 @@ func ServeJSON[In, Out any](handler func(ctx context.Context, in In) (Out, error
 		var in In
 		if len(c.payload) > 0 {
 			if err := json.Unmarshal(c.payload, &in); err != nil {
-				return nil, &Error{Type: "InvalidInput", Message: err.Error()}
+				return nil, Final(&Error{Type: "InvalidInput", Message: err.Error()})
 			}
 		}
 		c.result.ContentType = "application/json"

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/covey-dev/covey/events/window"
 	"github.com/covey-dev/covey/executor/scale"
 )
 
@@ -33,11 +34,53 @@ type broker struct {
 	waiting callQueue
 	step    int // 0 unless an eventOffer is scheduled
 	report  BacklogReport
+	// window limits leased, as that of a real queue does.
+	window window.Window
+	leased int
 }
 
 // delivery is an event's history.
 type delivery struct {
 	runs, failures int
+	leased         bool
+	ticket         window.Ticket
+}
+
+func (s *Sim) windowLoad() window.Load {
+	l := window.Load{Running: s.broker.leased, Timeout: s.cfg.Workload.Timeout}
+	for i := range s.nodes {
+		if s.nodes[i].up {
+			l.CPUs += s.cfg.CPUs
+		}
+	}
+	return l
+}
+
+// leaseEvent reports whether a call may go to a node. If the window is full, the event stays with the broker.
+func (s *Sim) leaseEvent(c *call) bool {
+	if w := &s.cfg.Workload; !w.Events || w.Timeout == 0 || c.delivery.leased {
+		return true
+	}
+	b := &s.broker
+	load := s.windowLoad()
+	if b.leased >= b.window.Limit(clock(s.now), load) {
+		s.holdEvent(c)
+		return false
+	}
+	c.delivery.leased = true
+	c.delivery.ticket = b.window.Begin(clock(s.now), load)
+	b.leased++
+	return true
+}
+
+// endLease tells the window how an event's call has ended.
+func (s *Sim) endLease(c *call, o window.Outcome) {
+	if !c.delivery.leased {
+		return
+	}
+	s.broker.window.End(clock(s.now), s.windowLoad(), c.delivery.ticket, window.Call{Outcome: o, Ran: time.Duration(s.now - c.begun), CPU: time.Duration(c.work)})
+	s.broker.leased--
+	c.delivery.leased = false
 }
 
 // holdEvent returns an event to the broker.
@@ -139,6 +182,13 @@ func (s *Sim) abort(c *call, why scale.Failure) {
 	why.Took = time.Duration(s.now - c.begun)
 	crowded := in.p.Crowded(clock(s.now), c.slot, why)
 	s.policy.responded(s, c, false)
+	outcome := window.Failed
+	if crowded {
+		outcome = window.Returned
+	} else if why.TimedOut {
+		outcome = window.TimedOut
+	}
+	s.endLease(c, outcome)
 	retry := *c // pending events still point to c
 	c.phase = aborted
 	if !crowded {

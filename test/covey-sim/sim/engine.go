@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/covey-dev/covey/events/window"
 	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/scheduler"
 	"github.com/covey-dev/covey/test/covey-sim/workload"
@@ -340,6 +341,9 @@ func (s *Sim) work(n *node, gen uint32) {
 
 // arrive submits a call through a random entry node.
 func (s *Sim) arrive(c *call) {
+	if !s.leaseEvent(c) {
+		return
+	}
 	for range 100 {
 		c.entry = s.entries[s.random.below(len(s.entries))]
 		if s.nodes[c.entry].up {
@@ -370,6 +374,7 @@ func (s *Sim) place(c *call) {
 
 // reject handles a call that no node would take.
 func (s *Sim) reject(c *call) {
+	s.endLease(c, window.Returned)
 	switch w := &s.cfg.Workload; {
 	case w.Events && s.now-c.at < int64(w.Slack): // the broker offers it again
 		s.holdEvent(c)
@@ -446,6 +451,7 @@ func (s *Sim) reply(c *call) {
 	s.stats.done(s, c)
 	if s.cfg.Workload.Events {
 		s.broker.report.Last = time.Duration(s.now)
+		s.endLease(c, window.Succeeded)
 		s.offerEvent()
 	}
 	s.open--

@@ -222,7 +222,7 @@ function runHandler(call) {
 	try {
 		event = handler.raw === true ? {} : eventOf(context);
 	} catch (err) {
-		call.fail(new CoveyError('InvalidInput', err.message), kinds.function);
+		call.fail(new CoveyError('InvalidInput', err.message, { final: true }), kinds.function);
 		return;
 	}
 	try {

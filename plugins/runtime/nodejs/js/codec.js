@@ -174,11 +174,16 @@ function readFailure(r) {
 	return { kind: r.uint(), type: r.string(), message: r.string(), stack: r.string() };
 }
 
-function writeFailure(w, { kind, type, message, stack }) {
+function writeFailure(w, { kind, type, message, stack, final, retryAfterMs }) {
 	w.uint(kind);
 	w.string(cut(type));
 	w.string(cut(message));
 	w.string(cut(stack));
+	if (final || retryAfterMs) {
+		w.uint(0); // the exit code
+		w.uint(final ? 1 : 0);
+		w.uint(retryAfterMs);
+	}
 }
 
 function readRefusal(r) {

@@ -20,7 +20,8 @@ function describe(err, kind) {
 	if (err instanceof CoveyError) {
 		const actualKind = kind === kinds.unhandled && !err.unhandled ? kinds.function : kind;
 		const stack = err.unhandled ? err.remoteStack : kind === kinds.init ? trim(err.stack) : '';
-		return { kind: actualKind, type: err.type, message: err.message, stack };
+		const retryAfterMs = Math.ceil(Math.min(Math.max(Number(err.retryAfterMs) || 0, 0), 1e9));
+		return { kind: actualKind, type: err.type, message: err.message, stack, final: err.final === true, retryAfterMs };
 	}
 	if (typeof err !== 'object' || err === null) {
 		return { kind, type: typeof err, message: String(err), stack: kind === kinds.function ? '' : `thrown: ${String(err)}` };

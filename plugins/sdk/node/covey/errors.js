@@ -7,6 +7,8 @@ class CoveyError extends Error {
 	constructor(type, message, options = {}) {
 		super(message, options.cause === undefined ? undefined : { cause: options.cause });
 		this.type = String(type);
+		this.final = options.final === true;
+		this.retryAfterMs = options.retryAfterMs ?? 0;
 		this.platform = options.platform === true;
 		this.unhandled = options.unhandled === true;
 		this.notStarted = options.notStarted === true;

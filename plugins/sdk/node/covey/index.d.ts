@@ -85,9 +85,13 @@ export class Context {
 
 /** An error with a type that callers can branch on. Throwing one counts as a handled error. */
 export class CoveyError extends Error {
-	constructor(type: string, message?: string, options?: { cause?: unknown });
+	constructor(type: string, message?: string, options?: { cause?: unknown; final?: boolean; retryAfterMs?: number });
 	/** A short stable name, such as "NotFound". */
 	readonly type: string;
+	/** A retry cannot help. An event or an asynchronous call then fails at once. */
+	readonly final: boolean;
+	/** The milliseconds until the next attempt, up to a day, or 0 for the usual backoff. */
+	readonly retryAfterMs: number;
 	/** Covey failed rather than the function. */
 	readonly platform: boolean;
 	/** The function failed with an unexpected exception or panic. */

@@ -87,11 +87,21 @@ class Context:
 class Error(Exception):
     type: str
     message: str
+    final: bool
+    retry_after: float
     stack: str
     platform: bool
     unhandled: bool
     def __init__(
-        self, type: str, message: str = "", *, stack: str = "", platform: bool = False, unhandled: bool = False
+        self,
+        type: str,
+        message: str = "",
+        *,
+        final: bool = False,
+        retry_after: float = 0.0,
+        stack: str = "",
+        platform: bool = False,
+        unhandled: bool = False,
     ) -> None: ...
 
 class NotStarted(Error):

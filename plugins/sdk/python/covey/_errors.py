@@ -7,12 +7,16 @@ class Error(Exception):
     A handler raises one to fail its call. invoke raises one when the called function fails.
     """
 
-    def __init__(self, type, message="", *, stack="", platform=False, unhandled=False):
+    def __init__(self, type, message="", *, final=False, retry_after=0.0, stack="", platform=False, unhandled=False):
         super().__init__(type, message)
         self.type = type
         """A short stable name such as "NotFound"."""
         self.message = message
         """A human-readable description."""
+        self.final = final
+        """True if a retry cannot help. An event or an asynchronous call then fails at once."""
+        self.retry_after = retry_after
+        """The seconds until the next attempt, up to a day, or zero for the usual backoff."""
         self.stack = stack
         """The called function's stack trace, if available."""
         self.platform = platform

@@ -68,7 +68,7 @@ def event(context, raw=False):
         try:
             return _decode(str(payload, "utf-8"))
         except ValueError as err:
-            raise Error("InvalidInput", f"the payload is not valid JSON: {err}") from None
+            raise Error("InvalidInput", f"the payload is not valid JSON: {err}", final=True) from None
     if not kind or kind == "application/x-www-form-urlencoded":
         try:
             return _decode(str(payload, "utf-8"))
@@ -208,7 +208,7 @@ class Call:
 
     def failed(self, exc):
         """Return the final frame for a handler that raised exc."""
-        return wire.ERROR, 0, b"", wire.failure(*failure.of(exc))
+        return wire.ERROR, 0, b"", wire.failure(*failure.of(exc), *failure.advice(exc))
 
     def _run_stream(self, chunks):
         try:

@@ -1,6 +1,7 @@
 """Converts between exceptions and protocol failures."""
 
 import importlib
+import math
 import os
 import traceback
 
@@ -25,6 +26,16 @@ def of(exc, kind=wire.KIND_UNHANDLED):
                 stack = ""
         return kind, str(exc.type), str(exc.message), str(stack)
     return kind, type(exc).__name__, _text(exc), trace(exc)
+
+
+def advice(exc):
+    """Return whether exc is final, and the milliseconds until the next attempt, or 0."""
+    if not isinstance(exc, Error) or exc.platform:
+        return False, 0
+    try:
+        return bool(exc.final), math.ceil(min(max(float(exc.retry_after), 0), 1e6) * 1000)
+    except (AttributeError, TypeError, ValueError):  # The error itself matters more.
+        return bool(getattr(exc, "final", False)), 0
 
 
 def trace(exc):

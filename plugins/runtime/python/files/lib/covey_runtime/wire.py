@@ -217,9 +217,12 @@ def result(content_type, status, pairs, run, init, cpu, peak):
     )
 
 
-def failure(kind, type_, message, stack=""):
+def failure(kind, type_, message, stack="", final=False, retry_after_ms=0):
     """Encode the body of an ERROR frame."""
-    return uint(kind) + _cut(type_) + _cut(message) + _cut(stack)
+    body = uint(kind) + _cut(type_) + _cut(message) + _cut(stack)
+    if final or retry_after_ms:
+        body += uint(0) + uint(int(final)) + uint(retry_after_ms)  # after the exit code
+    return body
 
 
 def _cut(text):

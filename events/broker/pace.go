@@ -1,0 +1,157 @@
+package broker
+
+import (
+	"time"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/window"
+)
+
+// A node protects its own CPUs and memory. What the calls of all nodes share can be protected only here, by a
+// queue's window and a function's rate. See docs/adr/0122-a-queue-protects-what-its-function-calls.md.
+
+// evenBurst is the default size of a bucket, in time. A smaller one would lose tokens between two requests of a node.
+const evenBurst = 50 * time.Millisecond
+
+// tokenBucket holds a function's tokens. Unlike rate.Limiter, it takes back those of calls that never began.
+type tokenBucket struct {
+	tokens float64
+	filled time.Time
+}
+
+// wait returns how long it takes until the bucket has a token.
+func (b *tokenBucket) wait(r events.Rate, now time.Time) time.Duration {
+	burst := float64(r.Burst)
+	if burst == 0 {
+		burst = 1 + r.PerSecond*evenBurst.Seconds()
+	}
+	b.tokens = min(b.tokens+r.PerSecond*now.Sub(b.filled).Seconds(), burst)
+	b.filled = now
+	return time.Duration(min(max(1-b.tokens, 0)/r.PerSecond, time.Hour.Seconds()) * float64(time.Second))
+}
+
+// bucket returns a rate's bucket. The previous leader may have just emptied that of an inherited queue.
+func (l *leaseManager) bucket(q *queueState, r events.Rate) *tokenBucket {
+	if l.buckets[r.Function] == nil {
+		l.buckets[r.Function] = &tokenBucket{}
+		if q.inherited > 0 {
+			l.buckets[r.Function].filled = l.began
+		}
+	}
+	return l.buckets[r.Function]
+}
+
+// load describes the queue's calls to its window.
+func (q *queueState) load() window.Load {
+	return window.Load{Running: q.calls, CPUs: q.cpus, Timeout: q.timeout}
+}
+
+// admits reports whether the window and the rate let a message's call begin. nodes are those that may run it.
+func (l *leaseManager) admits(q *queueState, p events.Placement, nodes []candidate, now time.Time) bool {
+	q.hold = hold{}
+	if p.Timeout > 0 {
+		q.timeout = p.Timeout
+		q.cpus = 0
+		for _, c := range nodes {
+			q.cpus += l.cpus(c.node)
+		}
+		if limit := q.window.Limit(now, q.load()); q.calls >= limit {
+			q.hold = hold{eventspb.Hold_REASON_WINDOW, float64(limit), now}
+			l.placeIn = min(l.placeIn, windowRetry)
+			return false
+		}
+	}
+	if p.Rate.PerSecond == 0 {
+		return true
+	}
+	wait := l.bucket(q, p.Rate).wait(p.Rate, now)
+	if wait > 0 {
+		q.hold = hold{eventspb.Hold_REASON_RATE, p.Rate.PerSecond, now}
+		l.placeIn = min(l.placeIn, wait, slotsRetry)
+	}
+	return wait == 0
+}
+
+// windowRetry is how often a full window is asked again, because it also grows with time.
+const windowRetry = 250 * time.Millisecond
+
+func (l *leaseManager) cpus(node string) int {
+	if l.fleet == nil {
+		return 1
+	}
+	return max(l.fleet.CPUs(node), 1)
+}
+
+// beginCall counts the call of a batch whose first lease is c.
+func (l *leaseManager) beginCall(c *messageLease, now time.Time) {
+	q := c.queue
+	if c.placement.Timeout > 0 {
+		c.ticket = q.window.Begin(now, q.load())
+		c.countCall()
+	}
+	if r := c.placement.Rate; r.PerSecond > 0 {
+		l.bucket(q, r).tokens--
+	}
+}
+
+func (c *messageLease) countCall() {
+	c.counted = true
+	c.queue.calls++
+}
+
+// freeCall lets another call begin in the place of c's.
+func (c *messageLease) freeCall() {
+	if c.counted && !c.vacated {
+		c.queue.calls--
+	}
+}
+
+// endCall tells the window and the rate how a lease's call has ended. s is nil if that is unknown.
+func (l *leaseManager) endCall(c *messageLease, s *eventspb.Settle) {
+	q := c.queue
+	if r := c.placement.Rate; r.PerSecond > 0 && s.GetVerdict() == eventspb.Verdict_VERDICT_RELEASE && s.GetFailedOn() == "" {
+		l.bucket(q, r).tokens++ // the call has not begun
+	}
+	if !c.counted {
+		return
+	}
+	call := window.Call{Ran: time.Duration(s.GetRanUs()) * time.Microsecond, CPU: time.Duration(max(s.GetCpuUs(), 0)) * time.Microsecond}
+	switch {
+	case s == nil, s.GetVerdict() == eventspb.Verdict_VERDICT_RELEASE:
+	case call.Ran <= 0:
+		call.Outcome = window.Failed
+	case s.GetCrashed():
+		call.Outcome = window.TimedOut
+	default:
+		call.Outcome = window.Succeeded
+	}
+	if q.timeout > 0 { // or else the lease is adopted, and this leader has placed none
+		q.window.End(l.now(), q.load(), c.ticket, call)
+	}
+	c.freeCall()
+	c.counted = false
+}
+
+// hold is the limit that has last refused one of a queue's messages.
+type hold struct {
+	reason eventspb.Hold_Reason
+	limit  float64
+	at     time.Time
+}
+
+// describeHold says why the queue's ready messages wait.
+func (q *queueState) describeHold(now time.Time) *eventspb.Hold {
+	switch {
+	case !q.policy.Serve && q.policy.Place == nil:
+		return nil // its consumers ask for messages themselves
+	case !q.policy.Serve:
+		return &eventspb.Hold{Reason: eventspb.Hold_REASON_PAUSED}
+	case q.policy.MaxInFlight > 0 && len(q.leases) >= q.policy.MaxInFlight:
+		return &eventspb.Hold{Reason: eventspb.Hold_REASON_MAX_IN_FLIGHT, Limit: float64(q.policy.MaxInFlight)}
+	case now.Sub(q.hold.at) > 2*slotsRetry:
+		return &eventspb.Hold{}
+	}
+	base, latest := q.window.Base()
+	return &eventspb.Hold{Reason: q.hold.reason, Limit: q.hold.limit, BaseUs: base.Microseconds(), LatestUs: latest.Microseconds()}
+}

@@ -1,0 +1,81 @@
+package broker
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+)
+
+// limit changes the placement of every message, and starts three nodes with room for all.
+func (p *placing) limit(change func(*events.Placement), call func(*eventspb.Delivery) (time.Duration, bool)) {
+	nodes := []string{"a", "b", "c"}
+	p.runners = map[state.VersionNumber][]string{1: nodes}
+	place := p.policy.Place
+	p.policy.Place = func(s *eventspb.Stored) events.Placement {
+		placement := place(s)
+		change(&placement)
+		return placement
+	}
+	for _, node := range nodes {
+		p.node(node, 10_000, call)
+	}
+}
+
+func (p *placing) held() *eventspb.Hold {
+	res, err := p.inspect(p.ctx, placedQueue)
+	if err != nil {
+		p.Fatal(err)
+	}
+	return res.GetQueues()[0].GetHold()
+}
+
+func TestWindowKeepsABacklogOutOfAPool(t *testing.T) {
+	place(t, func(p *placing) {
+		const query = 200 * time.Millisecond
+		freeAt := make([]time.Time, 12)
+		var longest time.Duration
+		p.limit(func(pl *events.Placement) { pl.Timeout = 30 * time.Second }, func(*eventspb.Delivery) (time.Duration, bool) {
+			slices.SortFunc(freeAt, time.Time.Compare)
+			took := max(time.Until(freeAt[0]), 0) + query
+			freeAt[0] = time.Now().Add(took)
+			longest = max(longest, took)
+			return took, true
+		})
+		p.send(numbered(1, 600)...)
+		p.after(5 * time.Second)
+		if h := p.held(); h.GetReason() != eventspb.Hold_REASON_WINDOW || h.GetLimit() < 12 || h.GetLimit() > 36 {
+			p.Errorf("the backlog is held by %v", h)
+		}
+		if ran, _ := p.after(6 * time.Second); len(ran) != 600 || longest > 4*query {
+			p.Errorf("%d calls have begun, and the longest took %v", len(ran), longest)
+		}
+	})
+}
+
+func TestRateHoldsAcrossNodes(t *testing.T) {
+	for name, tc := range map[string]struct {
+		rate events.Rate
+		want int // in 10.1 s
+	}{
+		"five a second":         {events.Rate{PerSecond: 5}, 51},
+		"one in four seconds":   {events.Rate{PerSecond: 0.25}, 3},
+		"a burst, and then two": {events.Rate{PerSecond: 2, Burst: 30}, 50},
+	} {
+		t.Run(name, func(t *testing.T) {
+			place(t, func(p *placing) {
+				p.limit(func(pl *events.Placement) { pl.Rate = tc.rate }, takes(time.Millisecond))
+				p.send(numbered(1, 100)...)
+				if ran, _ := p.after(10100 * time.Millisecond); len(ran) != tc.want {
+					p.Errorf("%d calls have begun, want %d", len(ran), tc.want)
+				}
+				if h := p.held(); h.GetReason() != eventspb.Hold_REASON_RATE || h.GetLimit() != tc.rate.PerSecond {
+					p.Errorf("the backlog is held by %v", h)
+				}
+			})
+		})
+	}
+}
