@@ -54,6 +54,8 @@ type Call struct {
 	Queue string
 	// Leased means that the broker has chosen this node for the event, so only affinity forwards it.
 	Leased bool
+	// Extra means that the lease has had a call already, so the broker has not counted this one against the function's rate.
+	Extra bool
 	// Draw replaces a missing Key in choosing the version of a weighted alias, so that the broker can foresee it.
 	Draw string
 	// Backlog marks a nested call that an event has led to. It comes after clients' calls, and waits

@@ -69,6 +69,10 @@ func (e *FunctionError) Crashed() bool {
 	if e == nil {
 		return false
 	}
+	faults := []syscall.Signal{syscall.SIGILL, syscall.SIGABRT, syscall.SIGBUS, syscall.SIGFPE, syscall.SIGKILL, syscall.SIGSEGV}
+	if slices.Contains(faults, syscall.Signal(e.ExitCode-128)) { // as a shell reports it
+		return true
+	}
 	family, _, _ := strings.Cut(e.Type, ".")
 	return slices.Contains([]string{"Runtime", "Sandbox", "Panic", "Signal", "Trap", "NoAnswer"}, family)
 }

@@ -14,7 +14,7 @@ import (
 // evenBurst is the default size of a bucket, in time. A smaller one would lose tokens between two requests of a node.
 const evenBurst = 50 * time.Millisecond
 
-// tokenBucket holds a function's tokens. Unlike rate.Limiter, it takes back those of calls that never began.
+// tokenBucket holds a function's tokens. Unlike rate.Limiter, it takes back those of calls that never began, and can be in debt.
 type tokenBucket struct {
 	tokens float64
 	filled time.Time
@@ -110,8 +110,8 @@ func (c *messageLease) freeCall() {
 // endCall tells the window and the rate how a lease's call has ended. s is nil if that is unknown.
 func (l *leaseManager) endCall(c *messageLease, s *eventspb.Settle) {
 	q := c.queue
-	if r := c.placement.Rate; r.PerSecond > 0 && s.GetVerdict() == eventspb.Verdict_VERDICT_RELEASE && s.GetFailedOn() == "" {
-		l.bucket(q, r).tokens++ // the call has not begun
+	if r := c.placement.Rate; r.PerSecond > 0 {
+		l.bucket(q, r).tokens -= float64(max(s.GetExtraCalls(), -1))
 	}
 	if !c.counted {
 		return

@@ -79,3 +79,13 @@ func TestRateHoldsAcrossNodes(t *testing.T) {
 		})
 	}
 }
+
+func TestNodeThatIsStartingGetsOneCallOfARate(t *testing.T) {
+	place(t, func(p *placing) {
+		p.limit(func(pl *events.Placement) { pl.Rate = events.Rate{PerSecond: 5} }, takes(7*time.Second))
+		p.send(numbered(1, 100)...)
+		if ran, _ := p.after(6 * time.Second); len(ran) != 3 {
+			p.Errorf("%d calls wait for three instances", len(ran))
+		}
+	})
+}

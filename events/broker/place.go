@@ -160,7 +160,12 @@ func (l *leaseManager) candidates(q *queueState, p events.Placement, now time.Ti
 			if c.held >= slots {
 				c.demand = none
 			}
-			c.warm = own.leases > 0 || now.Sub(own.succeeded) < warmFor || l.fleet != nil && l.fleet.Warm(node, p.Version)
+			started := now.Sub(own.succeeded) < warmFor || l.fleet != nil && l.fleet.Warm(node, p.Version)
+			c.warm = started || own.leases > 0
+			// Calls that wait for one instance begin together, whatever their rate. Each job has its own.
+			if p.Rate.PerSecond > 0 && !started && own.leases > 0 && !q.policy.Exclusive {
+				c.demand = none
+			}
 		}
 		nodes = append(nodes, c)
 	}

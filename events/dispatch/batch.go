@@ -36,6 +36,8 @@ type batch struct {
 	// outcomes is parallel to tasks.
 	outcomes []outcome
 	room     room
+	// began counts the calls that may have reached the handler.
+	began int32
 	// input is an asynchronous call's payload, if that is too large for memory.
 	input *plugins.Input
 	// fetch is set once the batch has asked to fetch stored payloads. offerAt is from when another node may have them.
@@ -426,9 +428,13 @@ func (b *batch) invokeOnce(ctx context.Context, req *plugins.Call, avoid string,
 	b.d.calls.Add(1)
 	defer b.d.calls.Add(-1)
 	start := time.Now()
+	req.Extra = b.began > 0
 	resp, node, err := b.d.cfg.Invoker.Deliver(ctx, req, avoid)
 	defer resp.Release()
 	o := classify(resp, err)
+	if o.kind != notStarted && o.kind != heldBack && !o.tooLarge {
+		b.began++
+	}
 	_, notUp := errors.AsType[*plugins.StartError](err)
 	if notUp || o.elsewhere || o.kind == failed || o.kind == interrupted || o.kind == nodeLost {
 		o.node = node

@@ -22,14 +22,16 @@ func TestAttemptsDependOnHowACallFails(t *testing.T) {
 		least, most time.Duration // from the first call to the last
 		final       bool
 	}{
-		"a returned error":    {failures{returned}, 12, 10 * time.Minute, 5 * time.Hour, false},
-		"an exception":        {failures{raised(plugins.FunctionError{Type: "ConnectionError", Unhandled: true})}, 12, 10 * time.Minute, 5 * time.Hour, false},
-		"a timeout":           {failures{timedOut}, 3, 0, time.Minute, false},
-		"a panic":             {failures{raised(plugins.FunctionError{Type: "Panic", Unhandled: true})}, 3, 0, time.Minute, false},
-		"no memory":           {failures{raised(plugins.FunctionError{Type: plugins.TypeOutOfMemory, Unhandled: true})}, 3, 0, time.Minute, false},
-		"errors and timeouts": {failures{returned, timedOut}, 6, 0, time.Hour, false},
-		"a final error":       {failures{raised(plugins.FunctionError{Type: "Declined", Final: true})}, 1, 0, 0, true},
-		"a delay":             {failures{raised(plugins.FunctionError{Type: "Later", RetryAfter: time.Second})}, 12, 11 * time.Second, 12 * time.Second, false},
+		"a returned error":      {failures{returned}, 12, 10 * time.Minute, 5 * time.Hour, false},
+		"an exception":          {failures{raised(plugins.FunctionError{Type: "ConnectionError", Unhandled: true})}, 12, 10 * time.Minute, 5 * time.Hour, false},
+		"a timeout":             {failures{timedOut}, 3, 0, time.Minute, false},
+		"a panic":               {failures{raised(plugins.FunctionError{Type: "Panic", Unhandled: true})}, 3, 0, time.Minute, false},
+		"no memory":             {failures{raised(plugins.FunctionError{Type: plugins.TypeOutOfMemory, Unhandled: true})}, 3, 0, time.Minute, false},
+		"a crash below a shell": {failures{raised(plugins.FunctionError{Type: "ExitCode", ExitCode: 139})}, 3, 0, time.Minute, false},
+		"too long a delay":      {failures{raised(plugins.FunctionError{Type: "Later", RetryAfter: 8 * time.Hour})}, 1, 0, 0, false},
+		"errors and timeouts":   {failures{returned, timedOut}, 6, 0, time.Hour, false},
+		"a final error":         {failures{raised(plugins.FunctionError{Type: "Declined", Final: true})}, 1, 0, 0, true},
+		"a delay":               {failures{raised(plugins.FunctionError{Type: "Later", RetryAfter: time.Second})}, 12, 11 * time.Second, 12 * time.Second, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(t *testing.T, b *fixture) {

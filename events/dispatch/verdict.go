@@ -63,6 +63,9 @@ func (b *batch) settlements(ctx context.Context) []settlement {
 		if final(c.settle) && (c.moved != nil || b.runsOnce(t.GetMessage())) {
 			c.settle.Verdict = eventspb.Verdict_VERDICT_DONE // the event is elsewhere, or its result records the failure
 		}
+		if b.rule.Function != "" {
+			c.settle.ExtraCalls = b.began - 1
+		}
 		c.key = key
 		if !final(c.settle) {
 			waiting.add(key)
@@ -138,6 +141,9 @@ func (b *batch) verdict(t *eventspb.Delivery, o *outcome) *eventspb.Settle {
 		s.DelayMs = 0
 		o.condition = format.EventAgeExceeded
 		s.Reason = fmt.Sprintf("it has failed for its maxAge of %v; last error: %s", b.rule.Retry.MaxAge, reason)
+		if o.exactly {
+			s.Reason = fmt.Sprintf("it asked for a retry in %v, which is beyond its maxAge of %v; last error: %s", o.after, b.rule.Retry.MaxAge, reason)
+		}
 		if o.kind == notStarted {
 			o.kind = refused
 		}
@@ -152,7 +158,7 @@ func (b *batch) expires(t *eventspb.Delivery, o *outcome, s *eventspb.Settle) bo
 	refusedAgain := o.kind == notStarted && o.after == 0 && t.GetLastReason() != ""
 	retried := (failedAlone || refusedAgain) && !final(s)
 	draining := b.d.draining.Err() != nil
-	if !retried || draining || b.kind == events.KindAsync {
+	if !retried || draining || b.kind == events.KindAsync && !o.exactly {
 		return false
 	}
 	maxAge := b.rule.Retry.MaxAge

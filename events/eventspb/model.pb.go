@@ -859,7 +859,9 @@ type Settle struct {
 	RanUs int64 `protobuf:"varint,7,opt,name=ran_us,json=ranUs,proto3" json:"ran_us,omitempty"`
 	CpuUs int64 `protobuf:"varint,9,opt,name=cpu_us,json=cpuUs,proto3" json:"cpu_us,omitempty"`
 	// The call timed out, or its process crashed; see Delivery.crashes.
-	Crashed       bool `protobuf:"varint,8,opt,name=crashed,proto3" json:"crashed,omitempty"`
+	Crashed bool `protobuf:"varint,8,opt,name=crashed,proto3" json:"crashed,omitempty"`
+	// How many calls the message's batch has made, minus the one that its lease took from the function's rate.
+	ExtraCalls    int32 `protobuf:"zigzag32,10,opt,name=extra_calls,json=extraCalls,proto3" json:"extra_calls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -955,6 +957,13 @@ func (x *Settle) GetCrashed() bool {
 		return x.Crashed
 	}
 	return false
+}
+
+func (x *Settle) GetExtraCalls() int32 {
+	if x != nil {
+		return x.ExtraCalls
+	}
+	return 0
 }
 
 // Delivery is a leased message.
@@ -3455,7 +3464,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x05token\x18\xc8\x01 \x01(\tR\x05token\x12\x1d\n" +
 	"\texclusive\x18\xb4\x01 \x01(\bR\texclusive\x12\x11\n" +
 	"\x03job\x18\xb5\x01 \x01(\bR\x03job\x12\x15\n" +
-	"\x05fence\x18\xb6\x01 \x01(\x04R\x05fence\"\x96\x02\n" +
+	"\x05fence\x18\xb6\x01 \x01(\x04R\x05fence\"\xb7\x02\n" +
 	"\x06Settle\x12,\n" +
 	"\x05lease\x18\x01 \x01(\v2\x16.covey.events.v1.LeaseR\x05lease\x122\n" +
 	"\averdict\x18\x02 \x01(\x0e2\x18.covey.events.v1.VerdictR\averdict\x12\x19\n" +
@@ -3465,7 +3474,10 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\tfailed_on\x18\x06 \x01(\tR\bfailedOn\x12\x15\n" +
 	"\x06ran_us\x18\a \x01(\x03R\x05ranUs\x12\x15\n" +
 	"\x06cpu_us\x18\t \x01(\x03R\x05cpuUs\x12\x18\n" +
-	"\acrashed\x18\b \x01(\bR\acrashed\"\xa6\x02\n" +
+	"\acrashed\x18\b \x01(\bR\acrashed\x12\x1f\n" +
+	"\vextra_calls\x18\n" +
+	" \x01(\x11R\n" +
+	"extraCalls\"\xa6\x02\n" +
 	"\bDelivery\x12,\n" +
 	"\x05lease\x18\x01 \x01(\v2\x16.covey.events.v1.LeaseR\x05lease\x122\n" +
 	"\amessage\x18\x02 \x01(\v2\x18.covey.events.v1.MessageR\amessage\x12\x19\n" +

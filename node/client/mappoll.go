@@ -33,10 +33,12 @@ const (
 
 // mapPoller is the state of a run's polling.
 type mapPoller struct {
-	timer        <-chan time.Time // nil unless a poll is scheduled
-	polling      bool
-	pause        time.Duration
-	began, swept time.Time
+	// warnedOfDelay is set once Failure has had a call whose next attempt is far away.
+	warnedOfDelay bool
+	timer         <-chan time.Time // nil unless a poll is scheduled
+	polling       bool
+	pause         time.Duration
+	began, swept  time.Time
 	// moved is set if a call has finished since the last sweep.
 	moved    bool
 	overfull int
@@ -250,14 +252,16 @@ func (r *mapRun) straggler(now time.Time) *MapStraggler {
 	return nil
 }
 
-// warnOfAttempt reports the run's first failed attempt, because the call's retries take a while.
+// warnOfAttempt reports the run's first failed attempt, because the call's retries take a while, and the first long delay.
 func (r *mapRun) warnOfAttempt(c *mapCall, status *wire.Invocation) {
 	known := r.poller.warned || r.progress.Failed > 0
 	hasFailed := status.Reason != "" && status.Attempts > 0
-	if r.Failure == nil || known || !hasFailed {
+	longDelay := time.Until(status.Next) > maxHoldBack && !r.poller.warnedOfDelay
+	if r.Failure == nil || known && !longDelay || !hasFailed {
 		return
 	}
 	r.poller.warned = true
+	r.poller.warnedOfDelay = r.poller.warnedOfDelay || longDelay
 	attempt := c.items[0].MapResult
 	attempt.Call = status
 	attempt.Err = errors.New(status.Reason)

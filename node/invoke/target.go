@@ -316,10 +316,10 @@ type functionRate struct {
 	bucket    *rate.Limiter
 }
 
-// allow takes a token if the function has a rate limit. The broker has done that for the events that it leases. Those
-// of an engine outside the cluster get an equal part of the rate on each of so many nodes.
+// allow takes a token if the function has a rate limit. The broker has done that for the first call of each lease. Other
+// calls for events get an equal part of the rate on each of so many nodes.
 func (l *limits) allow(t *target, call *plugins.Call, nodes int) error {
-	if t.rate == nil || call.Leased {
+	if t.rate == nil || call.Leased && !call.Extra {
 		return nil
 	}
 	key := rateKey{t.version.Key.FunctionKey(), call.Queue != ""}

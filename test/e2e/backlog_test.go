@@ -241,3 +241,32 @@ func TestIntegrationShareOfADeadNodeCanBeFreed(t *testing.T) {
 	o.expect(true, "default/limited", "node free-shares %s", holder.name)
 	o.awaitSaid("quail", "invoke limited -d quail")
 }
+
+func TestRateCountsCallsAndNotEvents(t *testing.T) {
+	t.Parallel()
+	c, o := execCluster(t, 1)
+	backlog := func(name string) (q wire.QueueStatus) {
+		b, err := c.client().Backlog(t.Context(), "default")
+		check(t, err)
+		return b.Queues[slices.IndexFunc(b.Queues, func(q wire.QueueStatus) bool { return q.Name == name })]
+	}
+	o.deployLine("filtered", "cat", "--set", "rate=0.001")
+	o.do("queue create mixed")
+	o.do(`trigger create mixed filtered --queue mixed --pattern {"detail":{"kind":["wanted"]}}`)
+	for range 5 {
+		o.do(`queue send mixed -d {"kind":"other"}`)
+	}
+	testenv.Until(t, "the filter has dropped all events", func() bool { q := backlog("mixed"); return q.Ready+q.Leased == 0 })
+
+	o.deployLine("failing", "exit 65", "--set", "rate=0.001")
+	o.do("queue create batched")
+	for range 5 {
+		o.do("queue send batched -d 1")
+	}
+	o.do("trigger create batched failing --queue batched --batch 5")
+	o.awaitSaid("failing", "invocation list --failed")
+	<-time.After(time.Second) // sleeps to give further calls the chance to begin
+	if q := backlog("batched"); q.Dead > 1 {
+		t.Errorf("each event of the failed batch got a call at once: %+v", q)
+	}
+}

@@ -214,8 +214,8 @@ func (g invocationCommands) invokeAsync(ctx context.Context, c *client.Client, c
 	return g.showResult(ctx, c, done)
 }
 
-// awaitedAttempts is after how many failed attempts --wait ends, because the next ones take hours.
-const awaitedAttempts = 3
+// --wait ends after awaitedAttempts have failed, because the next ones take hours, or if a retry is more than awaitedBackoff away.
+const awaitedAttempts, awaitedBackoff = 3, 5 * time.Minute
 
 // await waits for a call to finish, and reports each failed attempt. After awaitedAttempts, it returns a function error.
 func (g invocationCommands) await(ctx context.Context, c *client.Client, app, id string) (*wire.Invocation, error) {
@@ -233,13 +233,14 @@ func (g invocationCommands) await(ctx context.Context, c *client.Client, app, id
 			}
 			g.say("attempt %d failed: %s; the next %s", failed, cell(in.Reason), next)
 		}
-		return failed < awaitedAttempts || in.Status == wire.InvocationRunning
+		soon := failed == 0 || time.Until(in.Next) < awaitedBackoff
+		return failed < awaitedAttempts && soon || in.Status == wire.InvocationRunning
 	})
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("wait for %s (the call continues): %w", id, err)
 	case !in.Done():
-		return nil, fmt.Errorf("%w: %s has failed %d times, and goes on in the background; see `covey invocation show %[2]s --app %[4]s`, or stop it with `covey invocation cancel`",
+		return nil, fmt.Errorf("%w: %s has failed (attempts: %d), and goes on in the background; see `covey invocation show %[2]s --app %[4]s`, or stop it with `covey invocation cancel`",
 			client.ErrFunction, id, failed, app)
 	}
 	return in, nil

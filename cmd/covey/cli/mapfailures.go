@@ -52,6 +52,9 @@ func (f *mapFailures) add(r client.MapResult, final bool) {
 	text := cell(strings.TrimSpace(r.Err.Error()))
 	at := slices.IndexFunc(f.kinds, func(k *errorKind) bool { return k.text == text })
 	switch {
+	case !final && time.Until(r.Call.Next) > 10*time.Second:
+		f.say("%s: %s (Covey will try it again in %v; `covey queue retry async/%s --app %s` does that now)",
+			input, text, time.Until(r.Call.Next).Round(time.Second), r.Call.Function, r.Call.App)
 	case !final && (slices.Contains(f.retried, text) || len(f.retried) == maxErrorKinds):
 		return
 	case !final:

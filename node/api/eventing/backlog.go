@@ -326,7 +326,11 @@ func (s *Messages) move(c *rest.Request, dead bool, txn func(queue string, in *w
 	if err != nil {
 		return err
 	}
-	if kind, _, _, _ := events.Split(queue); kind.Durable() && !in.Dead && len(txn(queue, &in).GetPurges()) > 0 {
+	purges := len(txn(queue, &in).GetPurges()) > 0
+	if selects := len(in.Seqs) > 0 || in.Dead; selects && !purges && !dead {
+		return rest.BadRequest("a retry applies to all messages that wait for one, so it takes no selection")
+	}
+	if kind, _, _, _ := events.Split(queue); kind.Durable() && !in.Dead && purges {
 		return rest.BadRequest("open executions need these messages; use `covey execution stop`")
 	}
 	var out wire.Moved
