@@ -69,7 +69,7 @@ func comparePayments(ctx context.Context, b *bench) error {
 			env := []string{"DATABASE_URL=postgres://postgres@" + database, "PARTNER_URL=" + web.URL}
 			var took float64
 			if i == 0 {
-				took, err = payOnCovey(ctx, b, env)
+				took, err = payOnCovey(ctx, b, env, database+","+web.Listener.Addr().String())
 			} else {
 				took, err = payOnAsynq(ctx, b, env, i*pgxPool)
 			}
@@ -145,7 +145,8 @@ func payOnAsynq(ctx context.Context, b *bench, env []string, concurrency int) (s
 	return run.last, err
 }
 
-func payOnCovey(ctx context.Context, b *bench, env []string) (seconds float64, _ error) {
+// payOnCovey lets the function reach the addresses in network.
+func payOnCovey(ctx context.Context, b *bench, env []string, network string) (seconds float64, _ error) {
 	dir, err := os.MkdirTemp(b.dir, "")
 	if err != nil {
 		return 0, err
@@ -155,7 +156,10 @@ func payOnCovey(ctx context.Context, b *bench, env []string) (seconds float64, _
 	if err := b.cluster.grow(ctx, paymentHosts); err != nil {
 		return 0, err
 	}
-	if err := b.runCLI(ctx, "deploy", "pay", filepath.Join(b.functions, "payments"), "--runtime", "go", "--env", env[0], "--env", env[1]); err != nil {
+	if err := b.cluster.approveLoopback(ctx); err != nil {
+		return 0, err
+	}
+	if err := b.runCLI(ctx, "deploy", "pay", filepath.Join(b.functions, "payments"), "--runtime", "go", "--set", "network="+network, "--env", env[0], "--env", env[1]); err != nil {
 		return 0, err
 	}
 	if err := b.cluster.settled(ctx); err != nil {
