@@ -109,7 +109,10 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id strin
 			return "", fmt.Errorf("%w: %w", ErrRefused, invalid)
 		}
 	}
-	if durable && c.cfg.Invoke != nil {
+	if durable && call.Execution == "" && call.Dedup != "" && call.Dedup != "id:"+call.RequestID {
+		call.Execution = dispatch.ExecutionName(call.Dedup, nil)
+	}
+	if durable && c.cfg.Invoke != nil && !c.hasRate(call) {
 		return call.RequestID, c.startExecution(ctx, call)
 	}
 	ctx, write := events.BeginWrite(ctx, call.App)
@@ -137,11 +140,14 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id strin
 // startExecution bypasses the queue, so that the caller learns the execution or the reason for its refusal.
 func (c *Calls) startExecution(ctx context.Context, call *dispatch.Submission) (err error) {
 	call.Detach = true
-	if call.Execution == "" && call.Dedup != "" && call.Dedup != "id:"+call.RequestID {
-		call.Execution = dispatch.ExecutionName(call.Dedup, nil)
-	}
 	call.Started, err = c.cfg.Invoke(ctx, &call.Call)
 	return err
+}
+
+// hasRate reports whether the call's function has a rate, for which calls wait in its queue.
+func (c *Calls) hasRate(call *dispatch.Submission) bool {
+	f := c.cfg.View().Function(state.AppName(call.App), state.FunctionName(call.Function))
+	return f != nil && f.Rate().GetPerSecond() > 0
 }
 
 // checkFunction rejects calls to functions that do not exist. The function may just

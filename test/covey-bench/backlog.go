@@ -13,14 +13,36 @@ import (
 // backlogBytes is the payload size of each queued event.
 const backlogBytes = 100
 
-// waitingBacklog drains a queue with the Node.js handler that waits, one event per call.
-func (b *bench) waitingBacklog(ctx context.Context) error {
+// waits is a backlog of calls that only wait. Its calls take turns to wait for these milliseconds.
+type waits struct {
+	name, about string
+	events      int
+	ms          []int
+}
+
+// waitingBacklogs returns a step for calls that are short, long, and of very unequal length.
+func (b *bench) waitingBacklogs() (steps []step) {
+	for _, w := range []waits{
+		{"waiting", "100 ms", 50_000, []int{100}},
+		{"long", "5 s", 10_000, []int{5000}},
+		{"unequal", "10 ms, but every tenth time 2 s", 50_000, append(slices.Repeat([]int{10}, 9), 2000)},
+	} {
+		steps = append(steps, step{name: "backlog " + w.name, nodes: 1, run: func(ctx context.Context) error { return w.drain(ctx, b) }})
+	}
+	return steps
+}
+
+// drain drains a queue with the Node.js handler that waits, one event per call.
+func (w waits) drain(ctx context.Context, b *bench) error {
 	on := b.cluster
-	events := b.sized(50_000/batchEvents) * batchEvents
+	events := b.sized(w.events/batchEvents) * batchEvents
 	if err := errors.Join(b.deployWaiter(ctx, waiters()["nodejs"]), on.createQueue(ctx, "backlog")); err != nil {
 		return err
 	}
-	batch := slices.Repeat([]wire.Publication{{Event: wire.Event{ContentType: "application/json", Text: waitEvent}}}, batchEvents)
+	batch := make([]wire.Publication, batchEvents)
+	for i := range batch {
+		batch[i].Event = wire.Event{ContentType: "application/json", Text: fmt.Sprintf(`{"ms":%d}`, w.ms[i%len(w.ms)])}
+	}
 	if _, err := fill(ctx, on, "backlog", events, batch); err != nil {
 		return err
 	}
@@ -28,8 +50,8 @@ func (b *bench) waitingBacklog(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	x.Name = "backlog_drain_waiting"
-	x.note = x.note + ", one per call of the Node.js handler that waits 100 ms"
+	x.Name = "backlog_drain_" + w.name
+	x.note = x.note + ", one per call of the Node.js handler that waits " + w.about
 	b.report.add(x)
 	return nil
 }

@@ -201,7 +201,7 @@ func (b *bench) steps() []step {
 		{name: "atonce functions", nodes: 1, run: b.manyFunctions},
 		{name: "pressure growth", nodes: 1, flags: []string{"--node-memory", "1GiB"}, run: b.pressure},
 		{name: "pressure thumbnail", nodes: 1, run: b.thumbnails},
-		{name: "backlog waiting", nodes: 1, run: b.waitingBacklog},
+	}, b.waitingBacklogs(), []step{
 		{name: "backlog large", nodes: 1, run: b.backlog},
 	}, b.scaling(), b.runtimes(), b.azureSteps(), []step{
 		{name: "network", nodes: 1, run: b.outbound},

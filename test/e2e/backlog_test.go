@@ -270,3 +270,19 @@ func TestRateCountsCallsAndNotEvents(t *testing.T) {
 		t.Errorf("each event of the failed batch got a call at once: %+v", q)
 	}
 }
+
+func TestExecutionsWaitForTheirRate(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1)
+	c.deployDurable("order", wire.FunctionSpec{Rate: 0.001})
+	cl := c.client()
+	for range 5 {
+		_, err := cl.Submit(t.Context(), &client.Call{App: "default", Function: "order", Body: []byte("{}")}, client.AsyncOptions{})
+		check(t, err)
+	}
+	testenv.Until(t, "one execution has started, and four calls wait", func() bool {
+		b, err := cl.Backlog(t.Context(), "default")
+		check(t, err)
+		return slices.ContainsFunc(b.Queues, func(q wire.QueueStatus) bool { return q.Kind == "async" && q.Ready == 4 && q.Leased == 0 })
+	})
+}
