@@ -256,6 +256,11 @@ func (c *Cluster) readClock(ctx context.Context, node state.NodeID) (time.Time, 
 	}
 	sent := time.Now()
 	res, err := clusterpb.NewControlServiceClient(conn).Check(ctx, &clusterpb.CheckRequest{})
-	// Assume that the node read its clock halfway through the round trip.
-	return time.Unix(0, res.GetTimeUnixNs()).Add(time.Since(sent) / 2), err
+	return closest(c.cfg.Clock.Now().Round(0), time.Unix(0, res.GetTimeUnixNs()), time.Since(sent)), err
+}
+
+// closest returns what a clock shows now, if it showed read at some point of a round trip that has just ended. Of the possible
+// times it takes the one closest to local, because a full link delays one direction only, and that is no wrong clock.
+func closest(local, read time.Time, roundTrip time.Duration) time.Time {
+	return read.Add(min(max(local.Sub(read), 0), roundTrip))
 }

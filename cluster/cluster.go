@@ -24,6 +24,7 @@ import (
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/integrity"
+	"github.com/covey-dev/covey/internal/rpcwait"
 )
 
 // Cluster is this node's handle on the cluster. It is safe for concurrent use.
@@ -45,7 +46,9 @@ type Cluster struct {
 	gossip *gossip.Gossip
 	conns  *connections
 	// bulk carries the bytes of blobs, behind which leases and commits must not wait.
-	bulk    *connections
+	bulk *connections
+	// quiet carries only small messages that must not be late.
+	quiet   *connections
 	reads   *readBatch
 	applied *query.Query[state.Index, struct{}]
 	sighted *query.Query[string, raftgroup.Sighting]
@@ -216,11 +219,15 @@ func (c *Cluster) openPeerPort() (func() error, error) {
 	if err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
+	connecting := grpc.WithConnectParams(grpc.ConnectParams{Backoff: dialBackoff(), MinConnectTimeout: slowDial})
 	c.conns = newConnections(func(ctx context.Context, id state.NodeID) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, dialTimeout+c.mux.Slack(peernet.NodeID(id)))
+		defer cancel()
 		return c.Dial(ctx, id, rpcProto)
-	})
-	c.bulk = newConnections(c.conns.dial, grpc.WithStaticStreamWindowSize(blob.ReadWindow), grpc.WithStaticConnWindowSize(8*blob.ReadWindow))
-	return func() error { return errors.Join(c.conns.Close(), c.bulk.Close(), c.mux.Close()) }, nil
+	}, connecting, grpc.WithStatsHandler(rpcwait.Handler{}))
+	c.quiet = newConnections(c.conns.dial, connecting)
+	c.bulk = newConnections(c.conns.dial, connecting, grpc.WithStaticStreamWindowSize(blob.ReadWindow), grpc.WithStaticConnWindowSize(8*blob.ReadWindow))
+	return func() error { return errors.Join(c.conns.Close(), c.bulk.Close(), c.quiet.Close(), c.mux.Close()) }, nil
 }
 
 // openGossip binds the gossip port.
@@ -384,7 +391,7 @@ func (c *Cluster) Close() error {
 		c.members.Stop()
 		c.joiners.Stop()
 		c.closeErr = errors.Join(
-			c.group.Close(), c.gossip.Close(), c.conns.Close(), c.bulk.Close(), c.mux.Close(), c.fsm.Close(), c.dir.Close(),
+			c.group.Close(), c.gossip.Close(), c.conns.Close(), c.bulk.Close(), c.quiet.Close(), c.mux.Close(), c.fsm.Close(), c.dir.Close(),
 		)
 	})
 	return c.closeErr
@@ -485,6 +492,34 @@ func BulkConn(ctx context.Context, c *Cluster, node state.NodeID) (*grpc.ClientC
 		}
 	}
 	return conn.ClientConn, nil
+}
+
+// QuietConn returns a connection to another member for small messages that must not wait behind others, such as the
+// renewal of a lease. It does not block, and returns nil while it connects.
+func QuietConn(c *Cluster, node state.NodeID) *grpc.ClientConn {
+	conn, err := c.quiet.get(node)
+	if err != nil {
+		return nil
+	}
+	if conn.GetState() != connectivity.Ready {
+		conn.Connect()
+		return nil
+	}
+	return conn.ClientConn
+}
+
+// FullLinks returns the links from c's node on which packets queue; see [peernet.Mux.FullLinks].
+func FullLinks(c *Cluster) map[state.NodeID]peernet.Link {
+	links := map[state.NodeID]peernet.Link{}
+	for node, l := range c.mux.FullLinks() {
+		links[state.NodeID(node)] = l
+	}
+	return links
+}
+
+// Distance returns the shortest round trip from c's node to another; see [peernet.Mux.Distance].
+func Distance(c *Cluster, node state.NodeID) time.Duration {
+	return c.mux.Distance(peernet.NodeID(node))
 }
 
 // Listen returns a listener for a protocol on the peer port. Connections are mutually

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/peernet"
 	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
@@ -144,7 +145,7 @@ func (c *Cluster) followFrom(ctx context.Context, source state.NodeID) error {
 	var awaited atomic.Bool
 	c.feedAwaited.Store(new(func() {
 		if !awaited.Swap(true) {
-			watchdog.Reset(2 * c.cfg.Timings.Raft.Heartbeat)
+			watchdog.Reset(2*c.cfg.Timings.Raft.Heartbeat + c.mux.Slack(peernet.NodeID(source)))
 		}
 	}))
 	defer c.feedAwaited.Store(nil)
@@ -277,9 +278,9 @@ func (c *Cluster) setFeedLeader(leader string) {
 
 const (
 	// feedBatch limits the bytes of commands in one feed message.
-	feedBatch = 1 << 20
-	// feedChunk is the size of a snapshot chunk.
-	feedChunk = 256 << 10
+	feedBatch = 128 << 10
+	// feedChunk is the size of a snapshot chunk. Each message counts as a heartbeat, so both are small enough for a slow link.
+	feedChunk = 32 << 10
 )
 
 // feedTo streams to one observer until the call is canceled: a snapshot if needed, then

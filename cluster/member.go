@@ -111,6 +111,7 @@ func (c *Cluster) watchState(ctx context.Context) error {
 		admitted := func(node state.NodeID) bool { return c.admit(node) == nil }
 		c.conns.keep(admitted)
 		c.bulk.keep(admitted)
+		c.quiet.keep(admitted)
 		c.forgetStops(view)
 		c.Authority() // follows a rotation
 		if int(view.GossipKey().GetRemoved()) != view.RemovedCount() {

@@ -25,8 +25,10 @@ const (
 	rpcProto  = "covey-rpc"
 	joinProto = "covey-join"
 
-	// messageMax limits gRPC messages in both directions: a 4 MiB chunk plus framing.
+	// messageMax limits gRPC messages in both directions: 4 MiB plus framing.
 	messageMax = 4<<20 + 64<<10
+	// dialTimeout is short, so that no dial keeps hanging after a partition has healed. slowDial is its limit on a slow link.
+	dialTimeout, slowDial = 2 * time.Second, 15 * time.Second
 )
 
 // peerCredentials passes the peer's identity to gRPC. The peer port has already done
@@ -124,7 +126,7 @@ func clientOptions(dial func(context.Context) (net.Conn, error)) []grpc.DialOpti
 		grpc.WithNoProxy(),
 		// The default backoff starts at one second, which is too slow for callers that
 		// do their own retries.
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: dialBackoff(), MinConnectTimeout: 2 * time.Second}),
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: dialBackoff(), MinConnectTimeout: dialTimeout}),
 	}
 }
 

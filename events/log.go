@@ -37,6 +37,8 @@ type Work struct {
 	Tasks []*Task
 	// Wanted replaces Tasks: another node has room for the lease of Queue that the request has offered.
 	Wanted bool
+	// Transit is how long the response with these tasks took to arrive, once it had begun.
+	Transit time.Duration
 }
 
 // Task is one delivery.

@@ -246,11 +246,7 @@ func (c *Conn) Invoke(ctx context.Context, call *Call) (*Result, error) {
 			session = bulkConn
 		}
 	}
-	send := session.CallUntil
-	if call.RunToEnd {
-		send = session.CallToEnd
-	}
-	answer, err := send(ctx, call.Deadline, frame.InvokeCall, &call.Invoke, call.Body)
+	answer, err := session.CallWith(ctx, frame.CallOptions{Deadline: call.Deadline, ToEnd: call.RunToEnd}, frame.InvokeCall, &call.Invoke, call.Body)
 	if err == nil && answer.Stream != nil {
 		return c.streamed(answer, bulkConn)
 	}

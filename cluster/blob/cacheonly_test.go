@@ -13,8 +13,12 @@ import (
 
 // cacheOnly starts the store of a node that is not in the ring. code stays in its cache.
 func (c *cluster) cacheOnly(code []Digest, change ...func(*Config)) *Store {
-	c.dirs["x"] = c.t.TempDir()
-	return c.open("x", append(change, func(cfg *Config) {
+	return c.cache("x", code, change...)
+}
+
+func (c *cluster) cache(node string, code []Digest, change ...func(*Config)) *Store {
+	c.dirs[node] = c.t.TempDir()
+	return c.open(node, append(change, func(cfg *Config) {
 		cfg.CacheOnly, cfg.CacheMax = true, cacheMax
 		cfg.Keep = func() iter.Seq[Digest] { return slices.Values(code) }
 		cfg.Everywhere = cfg.Keep
@@ -158,7 +162,7 @@ func TestCacheOnlyNodesFetchFromAllOwners(t *testing.T) {
 	first := map[string]bool{}
 	for range 200 {
 		owners := x.others(Digest{})[:ownerCount]
-		first[owners[x.speeds.quickest(owners, time.Now())]] = true
+		first[owners[x.reads.Choose(owners, time.Now())]] = true
 	}
 	if got := slices.Sorted(maps.Keys(first)); !slices.Equal(got, []string{"a", "b", "c"}) {
 		t.Errorf("fetches begin at %v", got)

@@ -67,6 +67,8 @@ func (s *Store) ServeList(shard int) Inventory {
 type Census struct {
 	// Blobs counts them all, and Wanted is the number of replicas that each should have.
 	Blobs, Wanted int
+	// Transient counts those that need one fewer, because they live for one call.
+	Transient int `json:",omitempty"`
 	// Short counts those that have some replicas but too few. Lasting is how many of them the
 	// census before this one found too; the others may be writes in progress.
 	Short, Lasting int
@@ -237,7 +239,16 @@ func (s *Store) take(ctx context.Context, c, last *census) error {
 	if err != nil {
 		return err
 	}
-	named := slices.Collect(referenced)
+	var lasting, transient []Digest
+	for d, isTransient := range referenced {
+		if isTransient {
+			transient = append(transient, d)
+		} else {
+			lasting = append(lasting, d)
+		}
+	}
+	slices.SortFunc(lasting, compare)
+	named := slices.Concat(lasting, transient)
 	s.large.Store(len(named) > cheapCensus)
 	slices.SortFunc(named, compare)
 	named = slices.Compact(named)
@@ -261,7 +272,8 @@ func (s *Store) take(ctx context.Context, c, last *census) error {
 		for named[at] != d {
 			at++
 		}
-		t.add(at, d)
+		_, lasts := slices.BinarySearchFunc(lasting, d, compare)
+		t.add(at, d, !lasts)
 	}
 	if len(t.absent) > 0 {
 		if err := s.confirmAbsent(ctx, c, t.absent); err != nil {
@@ -336,7 +348,9 @@ type tally struct {
 	holders []holder
 	// targets counts the nodes that stay and respond.
 	targets int
-	absent  []Digest
+	// zoned means that the holders are in several zones.
+	zoned  bool
+	absent []Digest
 }
 
 // holder is a node that has listed its blobs.
@@ -372,6 +386,7 @@ func (s *Store) newTally(c, last *census, held map[string][]bool) *tally {
 			}
 			continue
 		}
+		t.zoned = t.zoned || slices.ContainsFunc(t.holders, func(h holder) bool { return h.Zone != "" && p.Zone != "" && h.Zone != p.Zone })
 		t.holders = append(t.holders, holder{p, node, held[node], s.failing(node)})
 		if p.full {
 			c.Full = append(c.Full, node)
@@ -392,7 +407,7 @@ func (s *Store) newTally(c, last *census, held map[string][]bool) *tally {
 }
 
 // add counts the blob at an index of the holders' lists.
-func (t *tally) add(at int, d Digest) {
+func (t *tally) add(at int, d Digest, transient bool) {
 	var copies, staying, room int
 	var zone, heir string
 	spread := false
@@ -435,7 +450,15 @@ func (t *tally) add(at int, d Digest) {
 		}
 		return
 	}
-	if copies < t.Wanted {
+	wanted := t.Wanted
+	if transient && t.roster.durable < wanted {
+		wanted = t.roster.durable
+		t.Transient++
+		if staying >= wanted && !stranded && (spread || !t.zoned) {
+			return
+		}
+	}
+	if copies < wanted {
 		t.Short++
 		if t.last.short[d] || len(t.last.short) == absentMax {
 			t.Lasting++

@@ -12,9 +12,6 @@ import (
 	"github.com/covey-dev/covey/internal/errdefs"
 )
 
-// ChunkMax is the maximum size of a chunk on the wire.
-const ChunkMax = 4 << 20
-
 const (
 	// ownerCount is the number of replicas that repair maintains.
 	ownerCount = 3
@@ -23,15 +20,6 @@ const (
 	durableCount = 2
 )
 
-// Chunk is a piece of a blob in transit. Offset+len(Data) never exceeds Size. An empty
-// blob is sent as one chunk with no data.
-type Chunk struct {
-	Digest Digest
-	Size   int64
-	Offset int64
-	Data   []byte
-}
-
 // Transport calls the stores on other nodes. Its methods must honor ctx and map remote
 // failures to this package's sentinel errors.
 type Transport interface {
@@ -39,10 +27,11 @@ type Transport interface {
 	Has(ctx context.Context, node string, digests []Digest) ([]bool, error)
 	// Get opens d at offset, and returns the blob's size. It buffers at most ReadWindow bytes. The end of ctx ends a Read.
 	Get(ctx context.Context, node string, d Digest, offset int64) (_ io.ReadCloser, size int64, err error)
-	// Put sends one chunk and returns the offset that node expects next. That is the
-	// blob's size once the blob is durable there.
-	Put(ctx context.Context, node string, c Chunk) (next int64, err error)
-	// List and Fetch call [Store.ServeList] and [Store.ServeFetch] on node.
+	// Copy has node read d from another node, and returns once it is durable there. Meanwhile it calls
+	// progress with the bytes that have arrived.
+	Copy(ctx context.Context, node string, d Digest, from string, progress func(arrived int64)) error
+	// Find, List and Fetch call [Store.ServeFind], [Store.ServeList] and [Store.ServeFetch] on node.
+	Find(ctx context.Context, node string, d Digest) (Holding, error)
 	List(ctx context.Context, node string, shard int) (Inventory, error)
 	Fetch(ctx context.Context, node string, digests []Digest) (Fetched, error)
 }
@@ -86,14 +75,17 @@ type Config struct {
 	// Sync blocks until Owners includes every node that has joined. A blob counts as lost only
 	// after it has succeeded.
 	Sync func(context.Context) error
-	// Supervise runs the replication step of Put. It may cancel the step and explain its
-	// error. The default just runs it.
-	Supervise func(ctx context.Context, replicate func(context.Context) error) error
+	// Quorum returns an error if the cluster cannot commit, so that a write which stands still should give up. It may block.
+	Quorum func(context.Context) error
+	// Nodes returns all nodes, also those with CacheOnly. It must not block. Nil means that no cache serves another.
+	Nodes func() []string
+	// Distance returns the round trip to a node that has just answered, without any queue. Nodes needs it.
+	Distance func(node string) time.Duration
 
-	// Referenced yields every digest that the cluster references, and may query other
-	// nodes. It must return an error if the result could be stale, which prevents any
+	// Referenced yields every digest that the cluster references, and whether that reference is [Transient].
+	// It may query other nodes. It must return an error if the result could be stale, which prevents any
 	// deletion. Required.
-	Referenced func(context.Context) (iter.Seq[Digest], error)
+	Referenced func(context.Context) (iter.Seq2[Digest, bool], error)
 
 	// Everywhere yields digests that stay cached on every node that has them, so that
 	// code keeps running when peers are unreachable. Other extra replicas are deleted
@@ -122,12 +114,8 @@ type Config struct {
 	// FS is the file system. Nil means the real one. Tests use it to inject faults.
 	FS FS
 
-	// ChunkSize is the transfer chunk size, at most ChunkMax. It trades round trips for
-	// memory. Default 1 MiB.
-	ChunkSize int
-
 	// StallTimeout is how long a transfer may make no progress, and a question to another node may take.
-	// A hung node delays a deploy by this long. Default 20s.
+	// A hung node delays a read by this long. Default 20s.
 	StallTimeout time.Duration
 
 	// SizeMax is the maximum blob size. Default 4 GiB.
@@ -167,11 +155,10 @@ type Config struct {
 // DefaultConfig returns the defaults; the required fields are still empty.
 func DefaultConfig() Config {
 	return Config{
-		Supervise:    func(ctx context.Context, replicate func(context.Context) error) error { return replicate(ctx) },
+		Quorum:       func(context.Context) error { return nil },
 		Voters:       func() int { return 1 },
 		Sync:         func(context.Context) error { return nil },
 		Logger:       zerolog.Nop(),
-		ChunkSize:    1 << 20,
 		StallTimeout: 20 * time.Second,
 		SizeMax:      4 << 30,
 		FreeMin:      64 << 20,
@@ -195,7 +182,6 @@ func (c *Config) Validate() error {
 	hasCache := c.Keep != nil && c.CacheMax > 0
 	errs.Check(c.Remote == nil || c.UsesRemote != nil && hasCache, "Remote: needs UsesRemote, Keep and CacheMax")
 	errs.Check(!c.CacheOnly || hasCache, "CacheOnly: needs Keep and CacheMax")
-	errs.Check(c.ChunkSize > 0 && c.ChunkSize <= ChunkMax, "ChunkSize: %d is not in 1..%d", c.ChunkSize, ChunkMax)
 	errs.Check(c.SizeMax > 0, "SizeMax: %d is not positive", c.SizeMax)
 	errs.Check(c.FreeMin >= 0, "FreeMin: %d is negative", c.FreeMin)
 	errs.Check(c.ScrubRate > 0, "ScrubRate: %d is not positive", c.ScrubRate)

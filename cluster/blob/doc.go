@@ -5,6 +5,8 @@
 //
 //   - Put writes to three owners, and returns once the blob and its directory are fsynced on
 //     two of them. With five voters it waits for all three, and a single node has only one.
+//     A [Transient] blob gets no more than those. The writer sends one copy, which the owners pass on.
+//   - A transfer fails only when it stops moving.
 //   - Every read is verified, block by block. Corrupt data is never served to callers
 //     or to other nodes: the file is quarantined and another replica takes over.
 //   - After a crash, a blob is either complete or absent. Staging files are deleted
@@ -22,7 +24,7 @@
 // respond, the blob is unavailable. See docs/adr/0055-counting-copies.md.
 //
 // A node with [Config.CacheOnly] is not a member in this sense. It reads and writes through the
-// owners, and the other nodes never ask it anything.
+// owners, and other nodes ask it only for what it is writing, or for its cached code.
 //
 // With a [Remote], that store replaces the replicas. Put returns once the blob is there, and the
 // disk is a cache that evicts only what the remote store has. See docs/adr/0041-s3-blob-store.md.

@@ -8,6 +8,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/covey-dev/covey/internal/throughput"
 )
 
 // ReadWindow is how many bytes of one download may be in flight or unread. It fills 400 Mbit/s with a round trip of 40 ms.
@@ -37,13 +39,13 @@ type source struct {
 	ctx   context.Context
 	stop  context.CancelCauseFunc
 	stall *time.Timer
-	meter *meter
+	meter *throughput.Meter
 }
 
 // openDownload opens d at offset on one of nodes. The error wraps ErrNotFound unless ctx is done. The caller must close the result.
 func openDownload(ctx context.Context, s *Store, d Digest, offset int64, nodes []string) (*download, error) {
 	p := &download{store: s, ctx: ctx, digest: d, offset: offset, size: -1, nodes: slices.Clone(nodes), causes: map[string]error{}}
-	if i := s.speeds.quickest(p.likely(), time.Now()); i > 0 {
+	if i := s.reads.Choose(p.likely(), time.Now()); i > 0 {
 		p.prefer(i)
 	}
 	if err := p.open(); err != nil {
@@ -103,11 +105,11 @@ func (p *download) openFirst() error {
 		return err
 	}
 	from.ReadCloser = r
-	from.meter = p.store.speeds.begin(p.nodes[0], time.Now())
+	from.meter = p.store.reads.Begin(p.nodes[0], time.Now())
 	p.from = from
 	if size < 0 || p.size >= 0 && size != p.size {
 		p.Close()
-		return fmt.Errorf("%w: size %d, and another node has said %d", ErrBadChunk, size, p.size)
+		return fmt.Errorf("%w: size %d, and another node has said %d", ErrBadTransfer, size, p.size)
 	}
 	p.size = size
 	return nil
@@ -148,8 +150,8 @@ func (p *download) Read(b []byte) (int, error) {
 		if n > 0 { // the next Read meets any error again
 			p.offset += int64(n)
 			p.failures = 0
-			if rate, measured := from.meter.add(n, began, time.Now()); measured {
-				p.leaveIfSlow(rate)
+			if from.meter.Add(int64(n), p.size-p.offset, began, time.Now()) {
+				p.leaveIfSlow()
 			}
 			return n, nil
 		}
@@ -157,7 +159,7 @@ func (p *download) Read(b []byte) (int, error) {
 			return 0, p.ctx.Err()
 		}
 		if err == nil || errors.Is(err, io.EOF) {
-			err = fmt.Errorf("%w: it ends at %d of %d", ErrBadChunk, p.offset, p.size)
+			err = fmt.Errorf("%w: it ends at %d of %d", ErrBadTransfer, p.offset, p.size)
 		}
 		err = from.explain(err)
 		p.Close()
@@ -169,14 +171,11 @@ func (p *download) Read(b []byte) (int, error) {
 	return 0, nil
 }
 
-// leaveIfSlow ends the transfer if the rest would take long at rate, in bytes per second, and another node promises far more.
-func (p *download) leaveIfSlow(rate float64) {
-	if p.from.meter.samples < 2 || float64(p.size-p.offset) < rate*worthLeaving.Seconds() { // the first includes TCP's slow start
-		return
-	}
+// leaveIfSlow ends the transfer if another node promises far more. The bytes so far are kept, so even an unknown one is worth a try.
+func (p *download) leaveIfSlow() {
 	likely := p.likely()
 	for i := 1; i < len(likely); i++ {
-		if !slices.Contains(p.left, likely[i]) && p.store.speeds.outruns(likely[i], likely[0], time.Now()) {
+		if outruns, _ := p.store.reads.Outruns(likely[i], likely[0], time.Now()); outruns && !slices.Contains(p.left, likely[i]) {
 			p.left = append(p.left, likely[0])
 			p.Close()
 			p.prefer(i)
@@ -190,7 +189,7 @@ func (p *download) Close() {
 	if p.from == nil {
 		return
 	}
-	p.from.meter.end(time.Now())
+	p.from.meter.End(time.Now())
 	p.from.stop(nil)
 	_ = p.from.Close() // read-only
 	p.from = nil

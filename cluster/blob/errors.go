@@ -26,11 +26,11 @@ var (
 	// stored; retry once space is freed.
 	ErrNoSpace = errdefs.New(errdefs.ErrDiskFull, "no space for blob")
 
-	// ErrBusy means that too many uploads are in progress. Retry later.
+	// ErrBusy means that too many copies are arriving. Retry later.
 	ErrBusy = errdefs.New(errdefs.ErrOverloaded, "too many blobs being received")
 
-	// ErrBadChunk means that a chunk's offset or size is invalid.
-	ErrBadChunk = errors.New("malformed chunk")
+	// ErrBadTransfer means that a transfer's offset or size is invalid.
+	ErrBadTransfer = errors.New("malformed transfer")
 
 	// ErrNotDurable means that Put could not reach enough owners. Some nodes may have
 	// the blob, but it must not be referenced. Put is safe to retry.

@@ -172,14 +172,8 @@ var writers = map[string]func(ctx context.Context, s *Store, data []byte) error{
 		return err
 	},
 	"receive": func(ctx context.Context, s *Store, data []byte) error {
-		for offset := 0; ; {
-			end := min(offset+100, len(data))
-			next, err := s.ServePut(ctx, Chunk{Digest: Sum(data), Size: int64(len(data)), Offset: int64(offset), Data: data[offset:end]})
-			if err != nil || next == int64(len(data)) {
-				return err
-			}
-			offset = int(next)
-		}
+		defer s.inMemory.add(Sum(data), data)() // so that it can play the writer too
+		return s.ServeCopy(ctx, Sum(data), s.cfg.Self, nil)
 	},
 }
 
@@ -299,7 +293,7 @@ func TestBlobsLeaveSpaceToOthers(t *testing.T) {
 		t.Errorf("put: %v", err)
 	}
 	disk.free = 1200
-	if _, err := s.ServePut(t.Context(), Chunk{Digest: Sum(data), Size: 300, Data: data}); !errors.Is(err, ErrNoSpace) {
+	if err := writers["receive"](t.Context(), s, data); !errors.Is(err, ErrNoSpace) {
 		t.Errorf("receive: %v", err)
 	}
 	_, _, err := c.stores["b"].Put(t.Context(), bytes.NewReader(data))
@@ -327,7 +321,8 @@ func TestNodeWithAFullDiskPassesBlobsOn(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "a", "b", "c")
 	disk := newFaultFS()
-	s := c.open("a", func(cfg *Config) { cfg.FS, cfg.FreeMin, cfg.ChunkSize = disk, 1000, 64<<10 })
+	c.chunk = 64 << 10
+	s := c.open("a", func(cfg *Config) { cfg.FS, cfg.FreeMin = disk, 1000 })
 	for seed := range uint64(2) { // the disk fills during the first
 		data := content(seed, 2*spaceCheckEvery)
 		d, _, err := s.Put(t.Context(), io.MultiReader(bytes.NewReader(data[:100]), fillingReader{disk}, bytes.NewReader(data[100:])))

@@ -25,13 +25,20 @@ const (
 // fetch copies d from other nodes into this store, resuming from another node if one
 // fails.
 func (s *Store) fetch(ctx context.Context, d Digest) error {
+	in := &arrival{digest: d}
+	defer s.arrivals.add(d, in)()
+	if fetchNearby(ctx, s, in) {
+		s.metrics.fetches.Inc()
+		return nil
+	}
+	in.size = 0 // an owner's damaged file may have told a wrong one
 	ring := s.others(d)
 	near := ring[:min(nearOwners, len(ring))]
-	err := s.fetchFrom(ctx, d, near)
+	err := s.fetchFrom(ctx, in, near)
 	if err != nil && ctx.Err() == nil && len(ring) > len(near) {
 		// A cache or a former owner may still have a replica.
 		if holders := s.holders(ctx, d, ring[len(near):]); len(holders) > 0 {
-			err = s.fetchFrom(ctx, d, holders)
+			err = s.fetchFrom(ctx, in, holders)
 		}
 	}
 	if err != nil {
@@ -46,16 +53,16 @@ func (s *Store) others(d Digest) []string {
 	return slices.DeleteFunc(s.aliveFirst(s.cfg.Owners(d)), func(node string) bool { return node == s.cfg.Self })
 }
 
-// fetchFrom downloads d from nodes. If the result is corrupt, it retries each node
+// fetchFrom downloads a blob from nodes. If the result is corrupt, it retries each node
 // separately, because it cannot tell which one sent the bad data.
-func (s *Store) fetchFrom(ctx context.Context, d Digest, nodes []string) error {
-	err := s.pull(ctx, d, nodes)
+func (s *Store) fetchFrom(ctx context.Context, in *arrival, nodes []string) error {
+	err := s.pull(ctx, in, nodes)
 	if !errors.Is(err, ErrMismatch) {
 		return err
 	}
 	causes := []error{err}
 	for _, node := range nodes {
-		if err := s.pull(ctx, d, []string{node}); err == nil {
+		if err := s.pull(ctx, in, []string{node}); err == nil {
 			return nil
 		} else if errors.Is(err, ErrNoSpace) || ctx.Err() != nil {
 			return err
@@ -67,21 +74,26 @@ func (s *Store) fetchFrom(ctx context.Context, d Digest, nodes []string) error {
 }
 
 // pull downloads one copy from nodes, and commits it.
-func (s *Store) pull(ctx context.Context, d Digest, nodes []string) error {
-	from, err := openDownload(ctx, s, d, 0, nodes)
+func (s *Store) pull(ctx context.Context, in *arrival, nodes []string) error {
+	from, err := openDownload(ctx, s, in.digest, 0, nodes)
 	if err != nil {
 		return err
 	}
 	defer from.Close()
-	stage, err := s.newTempBlob(from.size, 0)
+	if in.size > 0 && from.size != in.size {
+		return fmt.Errorf("%w: size %d instead of %d", ErrBadTransfer, from.size, in.size)
+	}
+	in.total = from.size
+	in.bytes.Store(0)
+	stage, err := s.newTempBlob(from.size, in.keepFree)
 	if err != nil {
 		return err
 	}
-	if _, err := io.CopyBuffer(stage, from, make([]byte, min(blockSize, from.size+1))); err != nil {
+	if _, err := io.CopyBuffer(io.MultiWriter(stage, in), from, make([]byte, min(blockSize, from.size+1))); err != nil {
 		stage.discard()
 		return err
 	}
-	return stage.commit(ctx, d)
+	return stage.commit(ctx, in.digest)
 }
 
 // holders returns the nodes that have d, querying a few at a time.

@@ -13,9 +13,11 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
 	"go.uber.org/goleak"
 
+	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -35,12 +37,15 @@ type cluster struct {
 	// silent nodes are down, but believed to be up.
 	silent  map[string]bool
 	members map[string]Member
-	named   map[Digest]bool
+	named   map[Digest]bool // whether it is transient
 	stale   bool
-	// onGet and onPut may fail or change a transfer.
-	onGet func(node string, offset int64, buf []byte) error
-	onPut func(node string, c *Chunk) error
+	// onGet may fail or change a chunk that a node sends, onCopy may fail a copy, and onFind may delay an answer.
+	onGet  func(node string, offset int64, buf []byte) error
+	onCopy func(to, from string) error
+	onFind func(node string) time.Duration
+	// gets counts the chunks, of chunk bytes, that each node has sent.
 	gets  map[string]int
+	chunk int
 	dirs  map[string]string
 }
 
@@ -48,7 +53,7 @@ func newCluster(t testing.TB, nodes ...string) *cluster {
 	c := &cluster{
 		t: t, order: nodes, stores: map[string]*Store{}, down: map[string]bool{},
 		silent: map[string]bool{}, members: map[string]Member{},
-		named: map[Digest]bool{}, gets: map[string]int{}, dirs: map[string]string{},
+		named: map[Digest]bool{}, gets: map[string]int{}, chunk: 100, dirs: map[string]string{},
 	}
 	for _, node := range nodes {
 		c.dirs[node] = filepath.Join(t.TempDir(), node)
@@ -60,7 +65,7 @@ func newCluster(t testing.TB, nodes ...string) *cluster {
 func (c *cluster) config(node string) Config {
 	cfg := DefaultConfig()
 	cfg.Dir, cfg.Self, cfg.Transport = c.dirs[node], node, &wire{c}
-	cfg.ChunkSize, cfg.FreeMin, cfg.ScrubRate = 100, 0, 1<<40
+	cfg.FreeMin, cfg.ScrubRate = 0, 1<<40
 	cfg.Owners = func(d Digest) []string {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -76,13 +81,13 @@ func (c *cluster) config(node string) Config {
 		m.Alive = !c.down[node]
 		return m
 	}
-	cfg.Referenced = func(context.Context) (iter.Seq[Digest], error) {
+	cfg.Referenced = func(context.Context) (iter.Seq2[Digest, bool], error) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if c.stale {
 			return nil, errors.New("no contact to the cluster")
 		}
-		return maps.Keys(maps.Clone(c.named)), nil
+		return maps.All(maps.Clone(c.named)), nil
 	}
 	return cfg
 }
@@ -120,7 +125,7 @@ func (c *cluster) reference(digests ...Digest) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, d := range digests {
-		c.named[d] = true
+		c.named[d] = false
 	}
 }
 
@@ -171,7 +176,7 @@ func (w *wire) Get(ctx context.Context, node string, d Digest, offset int64) (io
 	if err != nil {
 		return nil, 0, err
 	}
-	return &wireReader{ReadCloser: r, wire: w, ctx: ctx, node: node, offset: offset, chunk: s.cfg.ChunkSize}, size, nil
+	return &wireReader{ReadCloser: r, wire: w, ctx: ctx, node: node, offset: offset}, size, nil
 }
 
 // wireReader counts each chunk of a Get, and passes it to the cluster's onGet.
@@ -181,7 +186,6 @@ type wireReader struct {
 	ctx    context.Context
 	node   string
 	offset int64
-	chunk  int
 }
 
 func (r *wireReader) Read(p []byte) (int, error) {
@@ -192,7 +196,7 @@ func (r *wireReader) Read(p []byte) (int, error) {
 	r.c.gets[r.node]++
 	hook := r.c.onGet
 	r.c.mu.Unlock()
-	n, err := r.ReadCloser.Read(p[:min(len(p), r.chunk)])
+	n, err := r.ReadCloser.Read(p[:min(len(p), r.c.chunk)])
 	if err == nil && hook != nil {
 		err = hook(r.node, r.offset, p[:n])
 	}
@@ -203,18 +207,29 @@ func (r *wireReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-func (w *wire) Put(ctx context.Context, node string, c Chunk) (int64, error) {
+func (w *wire) Copy(ctx context.Context, node string, d Digest, from string, progress func(int64)) error {
+	s, err := w.to(node)
+	if err == nil && w.c.onCopy != nil {
+		err = w.c.onCopy(node, from)
+	}
+	if err == nil {
+		err = s.ServeCopy(ctx, d, from, progress)
+	}
+	if err == nil {
+		_, err = w.to(node) // it may have died meanwhile
+	}
+	return err
+}
+
+func (w *wire) Find(ctx context.Context, node string, d Digest) (Holding, error) {
 	s, err := w.to(node)
 	if err != nil {
-		return 0, err
+		return Holding{}, err
 	}
-	if w.c.onPut != nil {
-		if err := w.c.onPut(node, &c); err != nil {
-			return 0, err
-		}
+	if w.c.onFind != nil && !backoff.Sleep(ctx, w.c.onFind(node)) {
+		return Holding{}, ctx.Err()
 	}
-	c.Data = bytes.Clone(c.Data) // as a real transport would
-	return s.ServePut(ctx, c)
+	return s.ServeFind(d), nil
 }
 
 func (w *wire) List(_ context.Context, node string, shard int) (Inventory, error) {
@@ -240,6 +255,7 @@ func content(seed uint64, size int) []byte {
 	return b
 }
 
+// mustPut writes a blob with all its replicas, and resets the counts of chunks.
 func mustPut(t testing.TB, s *Store, data []byte) Digest {
 	t.Helper()
 	d, size, err := s.Put(t.Context(), bytes.NewReader(data))
@@ -250,6 +266,9 @@ func mustPut(t testing.TB, s *Store, data []byte) Digest {
 		t.Fatalf("put %d bytes as %s, %d", len(data), d, size)
 	}
 	testenv.Until(t, "the last replica is sent", func() bool { return s.late.Load() == 0 })
+	if w, ok := s.cfg.Transport.(*wire); ok {
+		w.c.change(func() { clear(w.c.gets) })
+	}
 	return d
 }
 

@@ -122,17 +122,7 @@ func (in *intake) passOn(ctx context.Context, d Digest) error {
 	if s.usesRemote() {
 		return s.upload(ctx, d, bytes.NewReader(in.data), size)
 	}
-	// No send may outlast the request that pays for the memory. Repair makes any missing replica.
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	read := func(p []byte, offset int64) error {
-		copy(p, in.data[offset:])
-		return nil
-	}
-	return s.replicate(ctx, d, size, func(_ context.Context, node string) error {
-		if node == s.cfg.Self {
-			return in.noSpace
-		}
-		return retrySend(ctx, node, func() error { return s.sendChunks(ctx, node, d, size, read) })
-	})
+	// No transfer from here may outlast the request that pays for the memory.
+	defer s.inMemory.add(d, in.data)()
+	return replicate(ctx, s, d, size, in.noSpace)
 }

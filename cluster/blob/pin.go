@@ -47,17 +47,13 @@ func (s *Store) Unpin(d Digest) {
 	s.touchLocked(d)
 }
 
-// noteSent records the result of sending d to a node, and returns it.
-func (s *Store) noteSent(d Digest, node string, err error) error {
-	if err != nil || node == s.cfg.Self {
-		return err
-	}
+// noteSent records that another node has acknowledged d.
+func (s *Store) noteSent(d Digest, node string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.pins[d] > 0 && !slices.Contains(s.sentTo[d], node) {
 		s.sentTo[d] = append(s.sentTo[d], node)
 	}
-	return nil
 }
 
 // noteUploaded records that the remote store has a new copy of d.
@@ -126,12 +122,11 @@ func (s *Store) protectedLocked(d Digest, at time.Time) bool {
 	return s.pins[d] > 0 || at.Sub(s.leases[d]) < leaseTime || at.Sub(s.started) < leaseTime
 }
 
-// renewLoop renews the leases on the remote replicas of pinned blobs, and ends idle uploads.
+// renewLoop renews the leases on the remote replicas of pinned blobs.
 func (s *Store) renewLoop(ctx context.Context) {
 	var renewals sync.WaitGroup
 	defer renewals.Wait()
 	for renewed := time.Now(); backoff.Tick(ctx, leaseDelay); {
-		s.expireUploads(time.Now())
 		s.mu.Lock()
 		pinned := slices.Collect(maps.Keys(s.unleased))
 		clear(s.unleased)
@@ -172,7 +167,7 @@ func (s *Store) leasedOn(d Digest) []string {
 	return slices.Concat(ring[:owners], others)
 }
 
-// receivers returns the other nodes that have acknowledged a pinned blob, the quickest first.
+// receivers returns the other nodes that have acknowledged a pinned blob, in order.
 func (s *Store) receivers(d Digest) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -14,7 +14,7 @@ func TestMuchGarbageIsCollectedPromptly(t *testing.T) {
 		const much = 4 * bytesPerReference
 		c := newCluster(t, "a", "b")
 		for _, node := range c.order {
-			s := c.open(node, func(cfg *Config) { cfg.ChunkSize = much })
+			s := c.stores[node]
 			s.muchGarbage = much
 			go func() { _ = s.Run(t.Context()) }()
 		}

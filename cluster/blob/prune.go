@@ -147,8 +147,8 @@ func (s *Store) remove(d Digest, now time.Time, grace time.Duration) (bool, erro
 // hasBatch limits the digests in one Has request.
 const hasBatch = 1000
 
-// PruneReplicas deletes local replicas that this node does not own, once all owners
-// have them, and returns their number. Such replicas are left by uploads through this
+// PruneReplicas deletes local replicas that this node does not own, once the owners
+// have theirs, and returns their number. Such replicas are left by uploads through this
 // node and by membership changes. Blobs in [Config.Everywhere] are kept. Run calls it
 // after each collection.
 func (s *Store) PruneReplicas(ctx context.Context) (dropped int, err error) {
@@ -165,7 +165,7 @@ func (s *Store) PruneReplicas(ctx context.Context) (dropped int, err error) {
 	}
 	asked := map[string][]Digest{} // by owner
 	missing := map[Digest]int{}    // owners that have not confirmed their replica
-	for d := range named {
+	for d, transient := range named {
 		if stays[d] || !s.present(d) {
 			continue
 		}
@@ -178,6 +178,9 @@ func (s *Store) PruneReplicas(ctx context.Context) (dropped int, err error) {
 		for _, node := range owners {
 			asked[node] = append(asked[node], d)
 			missing[d]++
+		}
+		if transient {
+			missing[d] -= len(owners) - s.durable(len(owners))
 		}
 	}
 	var errs []error

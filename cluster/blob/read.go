@@ -70,20 +70,6 @@ func (r *replica) block(offset int64) ([]byte, error) {
 	return buf[offset-start:], nil
 }
 
-// readFull fills p from offset. The range must lie within the blob.
-func (r *replica) readFull(p []byte, offset int64) error {
-	for len(p) > 0 {
-		data, err := r.block(offset)
-		if err != nil {
-			return err
-		}
-		n := copy(p, data)
-		p = p[n:]
-		offset = offset + int64(n)
-	}
-	return nil
-}
-
 // Close closes the file.
 func (r *replica) Close() error { return r.file.Close() }
 

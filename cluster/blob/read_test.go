@@ -24,7 +24,8 @@ func TestDamageIsNeverServed(t *testing.T) {
 				t.Run(fmt.Sprint(name, nodes, offset), func(t *testing.T) {
 					t.Parallel()
 					c := newCluster(t, nodes...)
-					s := c.open("a", func(cfg *Config) { cfg.ChunkSize = blockSize })
+					c.chunk = blockSize
+					s := c.stores["a"]
 					d := mustPut(t, s, data)
 					mustRead(t, s, d, data)
 					overwrite(t, s.path(d), damaged)

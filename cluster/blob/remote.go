@@ -126,7 +126,7 @@ func (s *Store) remoteCopies(ctx context.Context, d Digest) (names []string, _ e
 func (s *Store) putRemote(ctx context.Context, st *tempBlob, d Digest) error {
 	f, err := s.fs.Open(st.file.Name())
 	if err == nil {
-		err = s.cfg.Supervise(ctx, func(ctx context.Context) error { return s.upload(ctx, d, f, st.size) })
+		err = s.upload(ctx, d, f, st.size)
 		_ = f.Close() // read only
 	}
 	if err != nil {
@@ -145,7 +145,7 @@ func (s *Store) fetchAnywhere(ctx context.Context, d Digest) error {
 	err := s.fetchRemote(ctx, d)
 	switch {
 	case err == nil || ctx.Err() != nil:
-	case s.fetchFrom(ctx, d, s.holders(ctx, d, s.aliveOthers(d))) == nil:
+	case s.fetchFrom(ctx, &arrival{digest: d}, s.holders(ctx, d, s.aliveOthers(d))) == nil:
 		if errors.Is(err, ErrMismatch) { // Migrate replaces a missing copy
 			_ = s.uploadLocal(ctx, d) // supersedes the damaged copy; the read succeeds anyway
 		}

@@ -16,9 +16,9 @@ const (
 	// fetchBatch is the number of blobs that repair gives a node at a time, and fetchConcurrency
 	// how many of them the node copies at once.
 	fetchBatch, fetchConcurrency = 256, 16
-	// fetchSlice is how long a node goes on starting the copies of a batch. fetchTimeout leaves
-	// the last ones time for 4 GiB at 50 Mbit/s.
-	fetchSlice, fetchTimeout = time.Second, 12 * time.Minute
+	// fetchSlice is how long a node goes on starting the copies of a batch. The batch fails if none has moved
+	// for fetchStall, which leaves the node time to try its other sources.
+	fetchSlice, fetchStall = time.Second, 2 * time.Minute
 	// After each batch a node rests for 1/restFraction of the time that it took, so that repair
 	// leaves a quarter of any link and disk to calls.
 	restFraction = 3
@@ -156,12 +156,42 @@ func (s *Store) drive(ctx context.Context, node string, r *repair) {
 }
 
 func (s *Store) fetchOn(ctx context.Context, node string, digests []Digest) (Fetched, error) {
-	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+	ctx, cancel := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	defer watching.Wait()
 	defer cancel()
+	watching.Go(func() {
+		defer cancel()
+		for before := int64(-1); backoff.Sleep(ctx, fetchStall); {
+			now := bytesOn(ctx, s, node, digests)
+			if now == before {
+				return
+			}
+			before = now
+		}
+	})
 	if node == s.cfg.Self {
 		return s.ServeFetch(ctx, digests), nil
 	}
 	return s.cfg.Transport.Fetch(ctx, node, digests)
+}
+
+// bytesOn returns how much of some blobs a node has, as far as it answers.
+func bytesOn(ctx context.Context, s *Store, node string, digests []Digest) (sum int64) {
+	for _, d := range digests {
+		if node == s.cfg.Self {
+			sum += s.ServeFind(d).Bytes
+			continue
+		}
+		asking, cancel := context.WithTimeout(ctx, s.cfg.StallTimeout)
+		has, err := s.cfg.Transport.Find(asking, node, d)
+		cancel()
+		if err != nil {
+			return 0
+		}
+		sum += has.Bytes
+	}
+	return sum
 }
 
 // failing reports whether a node's last batch of repairs has failed.
@@ -216,6 +246,9 @@ func (s *Store) ServeFetch(ctx context.Context, digests []Digest) (done Fetched)
 			for d, ok := next(); ok; d, ok = next() {
 				if s.onDisk(d) {
 					s.unmarkRemote(d)
+					continue
+				}
+				if _, arriving := s.arrivals.get(d); arriving { // a write is still making this replica
 					continue
 				}
 				err := s.load(ctx, d)

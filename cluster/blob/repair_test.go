@@ -144,7 +144,7 @@ func TestRepairStopsWhileReferencedBlocks(t *testing.T) {
 	c := newCluster(t, "a")
 	asked := make(chan struct{})
 	s := c.open("a", func(cfg *Config) {
-		cfg.Referenced = func(ctx context.Context) (iter.Seq[Digest], error) {
+		cfg.Referenced = func(ctx context.Context) (iter.Seq2[Digest, bool], error) {
 			close(asked)
 			<-ctx.Done()
 			return nil, ctx.Err()

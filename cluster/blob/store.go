@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
+	"github.com/covey-dev/covey/internal/throughput"
 	"github.com/covey-dev/covey/internal/wake"
 )
 
@@ -36,11 +37,14 @@ type Store struct {
 	epoch atomic.Uint64
 	// shards marks the directories that this process has made durable.
 	shards [shardCount]atomic.Bool
-	// buffers holds a *[]byte of Config.ChunkSize for each whole chunk that is being sent.
-	buffers sync.Pool
-	windows sendWindows
-	speeds  speeds
-	// late counts the writes that have returned but are still sending a replica.
+	// reads has the rates from other nodes, sends those to them, and relays those at which they have got this node's writes from each other.
+	reads, sends, relays throughput.Table
+	// These hold a value for each write that is replicating, and each copy that is arriving.
+	largeTurns, smallTurns, receiving chan struct{}
+	// arrivals holds the blobs that this node is getting, and inMemory those that it writes without a disk.
+	arrivals registry[*arrival]
+	inMemory registry[[]byte]
+	// late counts the writes that have returned but are still making a replica.
 	late atomic.Int64
 	// counting has capacity 1 and serializes censuses. census is the last one.
 	counting chan struct{}
@@ -70,8 +74,6 @@ type Store struct {
 	uploadTime            time.Time
 	// entries holds every blob in objectsDir.
 	entries map[Digest]*entry
-	// uploads holds the blobs being received from other nodes.
-	uploads map[Digest]*upload
 	// repairs holds the work that this node hands out, by the node that does it.
 	repairs map[string]*repair
 	// pins counts the local reads and writes that rely on each blob. leases holds
@@ -121,7 +123,6 @@ func Open(cfg Config) (*Store, error) {
 		log:      cfg.Logger.With().Str("component", "blob").Logger(),
 		wake:     make(chan struct{}, 1),
 		entries:  map[Digest]*entry{},
-		uploads:  map[Digest]*upload{},
 		repairs:  map[string]*repair{},
 		counting: make(chan struct{}, 1),
 		held:     map[Digest]int{},
@@ -133,8 +134,9 @@ func Open(cfg Config) (*Store, error) {
 	}
 	s.muchGarbage = muchGarbage
 	s.flights.init()
-	s.buffers.New = func() any { return new(make([]byte, cfg.ChunkSize)) }
-	s.windows = sendWindows{size: windowChunks * int64(cfg.ChunkSize), byNode: map[string]*sendWindow{}}
+	s.largeTurns = make(chan struct{}, largeTurns)
+	s.smallTurns = make(chan struct{}, smallTurns)
+	s.receiving = make(chan struct{}, receiveMax)
 	s.epoch.Store(rand.Uint64())
 	if err := s.makeDirs(); err != nil {
 		return nil, fmt.Errorf("open blob store: %w", err)
@@ -163,14 +165,9 @@ func (s *Store) makeDirs() error {
 func (s *Store) Close() {
 	s.mu.Lock()
 	s.closed = true
-	uploads := s.uploads
-	s.uploads = map[Digest]*upload{}
 	s.mu.Unlock()
 
 	s.flights.close()
-	for _, rx := range uploads {
-		rx.abandon()
-	}
 }
 
 // Run collects and scrubs until ctx is done, then closes the store. See also [Store.Repair].
@@ -277,7 +274,7 @@ func newMetrics(reg prometheus.Registerer, s *Store) (*metrics, error) {
 	m := &metrics{
 		puts:        counter("puts_total", "Blobs put through this node."),
 		sent:        counter("sent_bytes_total", "Bytes of blobs sent to other nodes."),
-		received:    counter("received_bytes_total", "Bytes of blobs received from other nodes."),
+		received:    counter("received_bytes_total", "Bytes of the replicas that other nodes have written here."),
 		fetches:     counter("fetches_total", "Blobs fetched from other nodes."),
 		repaired:    counter("repaired_total", "Missing blobs that this node fetched as an owner."),
 		collected:   counter("collected_total", "Blobs deleted because they were unreferenced."),

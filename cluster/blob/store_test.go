@@ -17,7 +17,7 @@ import (
 func TestConfigReportsEveryProblem(t *testing.T) {
 	t.Parallel()
 	_, err := Open(Config{FreeMin: -1})
-	for _, field := range []string{"Dir", "Self", "Transport", "Owners", "Member", "Referenced", "ChunkSize", "FreeMin", "GCAfter"} {
+	for _, field := range []string{"Dir", "Self", "Transport", "Owners", "Member", "Referenced", "FreeMin", "GCAfter"} {
 		if err == nil || !strings.Contains(err.Error(), field+":") {
 			t.Errorf("%s is not reported in: %v", field, err)
 		}
@@ -128,8 +128,8 @@ func TestClosedStoreSaysSo(t *testing.T) {
 	if _, err := s.Open(t.Context(), d); !errors.Is(err, ErrClosed) {
 		t.Errorf("Open: %v", err)
 	}
-	if _, err := s.ServePut(t.Context(), Chunk{Digest: Sum([]byte("x")), Size: 1, Data: []byte("x")}); !errors.Is(err, ErrClosed) {
-		t.Errorf("ServePut: %v", err)
+	if err := s.ServeCopy(t.Context(), Sum([]byte("x")), "a", nil); !errors.Is(err, ErrClosed) {
+		t.Errorf("ServeCopy: %v", err)
 	}
 }
 

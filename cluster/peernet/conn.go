@@ -6,6 +6,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -44,8 +45,32 @@ var keepAlive = net.KeepAliveConfig{
 
 // userTimeout is how long data may go unacknowledged before the kernel drops the
 // connection. It distinguishes a dead link from a slow peer, whose kernel still
-// acknowledges.
+// acknowledges. [Mux.Slack] adds to it.
 const userTimeout = 4 * time.Second
+
+// patientTimeout replaces it after [Patient].
+const patientTimeout = time.Minute
+
+// unsentBytes limits what waits in a socket to be sent. A small message queues behind no more than that,
+// and a write returns as soon as the bytes move.
+const unsentBytes = 256 << 10
+
+// Patient keeps a connection of a Mux open through long runs of lost packets, which a full link causes.
+// Its owner must notice a dead peer by other means.
+func Patient(c net.Conn) {
+	if c, ok := c.(*peerConn); ok {
+		c.patient.Store(true)
+		setUserTimeout(c.socket(), patientTimeout)
+	}
+}
+
+// socket returns the connection under TLS.
+func (c *peerConn) socket() net.Conn {
+	if accepted, ok := c.NetConn().(*stranger); ok {
+		return accepted.Conn
+	}
+	return c.NetConn()
+}
 
 // peerConn implements PeerConn. onClose removes it from its listener.
 type peerConn struct {
@@ -56,6 +81,11 @@ type peerConn struct {
 	once    sync.Once
 	onClose func(*peerConn)
 	ended   func() // if set, Close calls it
+	patient atomic.Bool
+	// sampled, slack and paced belong to Mux.watchLinks.
+	sampled socket
+	slack   time.Duration
+	paced   bool
 }
 
 var _ PeerConn = (*peerConn)(nil)

@@ -12,6 +12,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -93,9 +94,10 @@ type Mux struct {
 	waiting strangers
 	cancel  context.CancelFunc
 	ctx     context.Context // canceled by Close
-	wg      sync.WaitGroup  // the accept loop and its handshakes
+	wg      sync.WaitGroup  // the accept loop, its handshakes, and watchLinks
 	routes  routes
-	open    sync.Map // the *peerConn of every member, as keys
+	open    sync.Map                        // the *peerConn of every member, as keys
+	links   atomic.Pointer[map[NodeID]Link] // replaced by watchLinks
 
 	mu        sync.Mutex
 	closed    bool
@@ -123,7 +125,9 @@ func NewMux(cfg MuxConfig) (*Mux, error) {
 		routes:    newRoutes(),
 	}
 	m.listeners[pingProto] = newListener(m, pingProto, MembersOnly)
+	m.links.Store(&map[NodeID]Link{})
 	m.wg.Go(m.acceptLoop)
+	m.wg.Go(m.watchLinks)
 	return m, nil
 }
 
@@ -326,7 +330,7 @@ func (m *Mux) dialAt(ctx context.Context, addr, proto string, want NodeID) (*pee
 func (m *Mux) handshake(ctx context.Context, raw net.Conn, proto string, want NodeID) (*peerConn, error) {
 	var peer NodeID
 	conn := tls.Client(raw, m.clientConfig(proto, want, &peer))
-	ctx, cancel := context.WithTimeout(ctx, m.cfg.HandshakeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, m.cfg.HandshakeTimeout+m.Slack(want))
 	defer cancel()
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return nil, err

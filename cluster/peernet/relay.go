@@ -115,7 +115,7 @@ func indexOf(peers []Peer, id NodeID) int {
 func (m *Mux) Dial(ctx context.Context, addr, proto string, want NodeID) (PeerConn, error) {
 	race, won := context.WithCancel(ctx)
 	defer won()
-	headStart, endHeadStart := context.WithTimeout(race, relayAfter)
+	headStart, endHeadStart := context.WithTimeout(race, relayAfter+m.Slack(want))
 	defer endHeadStart()
 	m.routes.mu.Lock()
 	if m.routes.detours[want] != nil {

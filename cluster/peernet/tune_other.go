@@ -2,7 +2,10 @@
 
 package peernet
 
-import "net"
+import (
+	"net"
+	"time"
+)
 
 // tuneConn sets keep-alive. TCP_USER_TIMEOUT is available only on Linux.
 func tuneConn(c net.Conn) {
@@ -10,3 +13,9 @@ func tuneConn(c net.Conn) {
 		_ = tcp.SetKeepAliveConfig(keepAlive)
 	}
 }
+
+func setUserTimeout(net.Conn, time.Duration) {}
+
+func readSocket(net.Conn) (socket, bool) { return socket{}, false }
+
+func useBBR(net.Conn) {}

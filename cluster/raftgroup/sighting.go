@@ -217,6 +217,8 @@ func (g *Group) obstacle(start time.Time) error {
 	switch silent := len(slices.DeleteFunc(slices.Clone(voters), func(id NodeID) bool { return time.Since(h.answered[id]) < limit })); {
 	case g.cfg.Ask == nil || len(voters) == 0:
 		return ErrNoQuorum
+	case slices.ContainsFunc(voters, func(id NodeID) bool { _, full := g.cfg.Mux.FullLinks()[id]; return full }):
+		return errdefs.New(ErrNoQuorum, "there is no quorum, because a full link delays the votes; the voters are up, so try again, and see `covey status`")
 	case silent == len(voters):
 		return errdefs.New(ErrNoQuorum, "this node has no quorum, because no other voter responds to it; "+
 			"either they are down, or a firewall or a wrong MTU cuts it off; run `covey doctor`")

@@ -53,9 +53,9 @@ func (s *stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Co
 	if timeout <= 0 || timeout > s.dialMax {
 		timeout = s.dialMax
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, timeout)
-	defer cancel()
 	id, addr := splitAddr(address)
+	ctx, cancel := context.WithTimeout(s.ctx, timeout+s.mux.Slack(id))
+	defer cancel()
 	conn, err := s.mux.Dial(ctx, addr, s.proto, id)
 	if err != nil {
 		return nil, err

@@ -8,6 +8,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/bucket"
@@ -117,6 +118,7 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id strin
 	}
 	ctx, write := events.BeginWrite(ctx, call.App)
 	defer write.End()
+	ctx = blob.Transient(ctx)
 	if call.Stream != nil {
 		if err := c.storeStream(ctx, m, call.Stream); err != nil {
 			return "", err
@@ -130,7 +132,7 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id strin
 		m.Blob = digest
 		m.BlobBytes = size
 	}
-	receipts, err := c.cfg.Log.Append(ctx, &eventspb.Append{Queue: queue, Message: events.Encode(m), Dedup: call.Dedup})
+	receipts, err := c.cfg.Log.Append(ctx, &eventspb.Append{Queue: queue, Message: events.Encode(m), Dedup: call.Dedup, Transient: m.GetBlobBytes() > 0})
 	if err != nil {
 		return "", fmt.Errorf("accept call of %s/%s: %w", call.App, call.Function, err)
 	}

@@ -56,6 +56,8 @@ type Config struct {
 	Live func() []string
 	// Dial returns a connection to another node. An error means that nothing was sent.
 	Dial func(ctx context.Context, node string) (*grpc.ClientConn, error)
+	// DialQuiet, if set, returns a connection for renewals, which must not wait behind messages. It may return nil, and must not block.
+	DialQuiet func(node string) *grpc.ClientConn
 	// Caller returns the calling node in a gRPC handler.
 	Caller func(ctx context.Context) string
 	// Clock is the wall clock. It is used only for timestamps.
@@ -307,6 +309,7 @@ func (b *Broker) lead(ctx context.Context) {
 		return
 	}
 	l := newLeader(leaderConfig{
+		slack:  b.slack,
 		policy: b.cfg.Policy, fleet: b.cfg.Fleet, account: b.account, wall: b.cfg.Clock, dates: b.cfg.Dates, clock: b.clock.observe(b.store.ClockMs()),
 		log: b.log, counters: b.counters, term: term, skip: skip, deleted: b.cfg.Deleted, refreshPolicies: b.cfg.RefreshPolicies,
 		almostFull: func() bool { return b.group.Storage().AlmostFull() },
@@ -360,7 +363,30 @@ func (b *Broker) dial(ctx context.Context, node string) (eventspb.EventsClient, 
 	if err != nil {
 		return nil, err
 	}
-	return eventspb.NewEventsClient(conn), nil
+	return remoteClient{eventspb.NewEventsClient(conn), b, node}, nil
+}
+
+// remoteClient sends renewals on their own connection.
+type remoteClient struct {
+	eventspb.EventsClient
+	broker *Broker
+	node   string
+}
+
+// Renew implements eventspb.EventsClient.
+func (c remoteClient) Renew(ctx context.Context, req *eventspb.RenewRequest, options ...grpc.CallOption) (*eventspb.RenewResponse, error) {
+	client := c.EventsClient
+	if dial := c.broker.cfg.DialQuiet; dial != nil {
+		if conn := dial(c.node); conn != nil {
+			client = eventspb.NewEventsClient(conn)
+		}
+	}
+	return client.Renew(ctx, req, options...)
+}
+
+// slack returns how much longer a node may take to answer, because its link is slow.
+func (b *Broker) slack(node string) time.Duration {
+	return b.cfg.Group.Mux.Slack(raftgroup.NodeID(node)).Truncate(time.Second)
 }
 
 var _ events.Log = (*Broker)(nil)

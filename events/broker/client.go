@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -15,6 +15,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/rpcwait"
 )
 
 const (
@@ -129,18 +130,36 @@ func (c *Client) Settle(ctx context.Context, settles ...*eventspb.Settle) error 
 // Lease implements events.Log.
 func (c *Client) Lease(ctx context.Context, req *eventspb.LeaseRequest) ([]*events.Work, error) {
 	wait := min(time.Duration(req.GetWaitMs())*time.Millisecond, events.MaxWait)
-	ctx, cancel := context.WithTimeout(ctx, wait+leaseSlack)
+	served := req.GetQueue() == ""
+	var id atomic.Uint64 // of the latest attempt
+	var begun atomic.Pointer[time.Time]
+	waiting, cancel := rpcwait.WithTimeout(ctx, wait+leaseSlack, func() {
+		if served {
+			begun.Store(new(time.Now()))
+			c.held.expect(id.Load())
+		}
+	})
 	defer cancel()
 	var works []*events.Work
-	err := c.finder.poll(ctx, func(attempt context.Context, leader eventspb.EventsClient) error {
+	err := c.finder.poll(waiting, func(attempt context.Context, leader eventspb.EventsClient) error {
 		req := proto.CloneOf(req)
 		sent := time.Now()
 		req.Id = rand.Uint64()
+		id.Store(req.GetId())
 		res, err := leader.Lease(attempt, req)
+		if err == nil && served {
+			sent = renewIfOld(attempt, leader, res, sent)
+		}
 		if err == nil {
-			works = c.held.accept(res, sent, req.GetQueue() == "")
-		} else if errors.Is(ctx.Err(), context.Canceled) && req.GetQueue() == "" {
-			// The node is draining, but the leader may already have granted leases. Hand them back, or else they expire.
+			works = c.held.accept(res, sent, served)
+		}
+		granted := c.held.arriving.CompareAndSwap(req.GetId(), 0)
+		for i := 0; granted && i < len(works); i++ {
+			works[i].Transit = time.Since(*begun.Load())
+		}
+		draining := served && errors.Is(ctx.Err(), context.Canceled)
+		if err != nil && (granted || draining) {
+			// The leader may already have granted leases. Hand them back, or else they expire.
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abandonTimeout)
 			defer cancel()
 			_, _ = leader.Renew(ctx, &eventspb.RenewRequest{Abandoned: req.GetId()})
@@ -151,6 +170,31 @@ func (c *Client) Lease(ctx context.Context, req *eventspb.LeaseRequest) ([]*even
 		return nil, fmt.Errorf("lease messages: %w", err)
 	}
 	return works, nil
+}
+
+// renewIfOld renews the exclusive leases of a response that was long on its way, and returns the time from which they count.
+func renewIfOld(ctx context.Context, leader eventspb.EventsClient, res *eventspb.LeaseResponse, sent time.Time) time.Time {
+	waited := time.Duration(res.GetWaitedMs()) * time.Millisecond
+	if time.Since(sent)-waited < renewEvery {
+		return sent
+	}
+	var exclusive []*eventspb.Lease
+	for _, b := range res.GetBatches() {
+		for _, d := range b.GetDeliveries() {
+			if d.GetLease().GetExclusive() {
+				exclusive = append(exclusive, d.GetLease())
+			}
+		}
+	}
+	if exclusive == nil {
+		return sent
+	}
+	again := time.Now()
+	if renewed, err := leader.Renew(ctx, &eventspb.RenewRequest{Leases: exclusive}); err != nil || len(renewed.GetLost()) > 0 {
+		return sent
+	}
+	res.WaitedMs = 0
+	return again
 }
 
 // Extend implements events.Log.
@@ -188,7 +232,7 @@ func (c *Client) renewLoop(ctx context.Context) {
 	for ctx.Err() == nil {
 		grants := c.held.grants.Load()
 		leases, others := c.held.renewals()
-		if len(leases) == 0 && !others {
+		if len(leases) == 0 && !others && c.held.arriving.Load() == 0 {
 			select {
 			case <-c.held.wake:
 			case <-ctx.Done():
@@ -200,7 +244,7 @@ func (c *Client) renewLoop(ctx context.Context) {
 		elected, _ := c.held.election()
 		round, cancel := context.WithCancel(ctx)
 		stop := context.AfterFunc(elected, cancel)
-		if len(leases) > 0 {
+		if len(leases) > 0 || c.held.arriving.Load() != 0 {
 			c.renewAll(round, leases, grants)
 		}
 		backoff.Sleep(round, renewEvery)
@@ -218,7 +262,7 @@ func (c *Client) renewAll(ctx context.Context, leases []*eventspb.Lease, grants 
 	ctx, cancel := context.WithTimeout(ctx, servedLease)
 	defer cancel()
 	sent := time.Now()
-	res, err := c.renew(ctx, &eventspb.RenewRequest{Leases: leases})
+	res, err := c.renew(ctx, &eventspb.RenewRequest{Leases: leases, Arriving: c.held.arriving.Load()})
 	if err != nil {
 		// Keep processing: the next leader will ask for this node's leases. Exclusive leases have
 		// their own timers, which revoke them.
@@ -232,7 +276,7 @@ func (c *Client) renewAll(ctx context.Context, leases []*eventspb.Lease, grants 
 
 // Read implements events.Log.
 func (c *Client) Read(ctx context.Context, req *eventspb.ReadRequest) (res *eventspb.ReadResponse, err error) {
-	ctx, cancel := context.WithTimeout(ctx, min(time.Duration(req.GetWaitMs())*time.Millisecond, events.MaxWait)+callTimeout)
+	ctx, cancel := rpcwait.WithTimeout(ctx, min(time.Duration(req.GetWaitMs())*time.Millisecond, events.MaxWait)+callTimeout, nil)
 	defer cancel()
 	err = c.finder.poll(ctx, func(ctx context.Context, leader eventspb.EventsClient) (err error) {
 		res, err = leader.Read(ctx, req)
@@ -330,26 +374,18 @@ func (c *Client) Referrers(ctx context.Context, req *eventspb.ReferrersRequest) 
 	return ask(ctx, c, "find what references blobs", eventspb.EventsClient.Referrers, req)
 }
 
-// Blobs yields the hex SHA-256 of every blob that messages and items reference. If it
-// yields an error, the listing stops and is incomplete.
-func (c *Client) Blobs(ctx context.Context) iter.Seq2[string, error] {
-	return func(yield func(string, error) bool) {
-		for after := ""; ; {
-			res, err := ask(ctx, c, "list blobs of events", eventspb.EventsClient.Blobs, &eventspb.BlobsRequest{After: after})
-			if err != nil {
-				yield("", err)
-				return
-			}
-			page := res.GetDigests()
-			for _, digest := range page {
-				if !yield(digest, nil) {
-					return
-				}
-				after = digest
-			}
-			if len(page) == 0 {
-				return
-			}
+// Blobs reports the hex SHA-256 of every blob that messages and items reference, and whether all
+// those references are transient. After an error, the listing is incomplete.
+func (c *Client) Blobs(ctx context.Context, found func(hex string, transient bool)) error {
+	for after := ""; ; {
+		res, err := ask(ctx, c, "list blobs of events", eventspb.EventsClient.Blobs, &eventspb.BlobsRequest{After: after})
+		if err != nil || len(res.GetDigests()) == 0 {
+			return err
+		}
+		transient := res.GetTransient()
+		for i, digest := range res.GetDigests() {
+			found(digest, i < len(transient) && transient[i])
+			after = digest
 		}
 	}
 }

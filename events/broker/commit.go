@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -15,6 +16,10 @@ import (
 	"github.com/covey-dev/covey/events/store"
 	"github.com/covey-dev/covey/internal/errdefs"
 )
+
+// slowestCommit is the rate, in bytes per second, that a commit's timeout allows for. gRPC does not show a request's progress.
+// A leader that has died is noticed much sooner, by its successor.
+const slowestCommit = 1 << 10
 
 // commitClient sends batches of transactions to the leader. It retries while callers
 // are waiting, and distinguishes definite failures from unknown outcomes.
@@ -29,7 +34,8 @@ type commitClient struct {
 // pendingCommit is a transaction awaiting its result. commitClient.mu guards its fields
 // until done is closed.
 type pendingCommit struct {
-	txn *eventspb.Txn
+	txn   *eventspb.Txn
+	bytes int
 	// sent means that an attempt is in flight. maybeApplied means that an earlier
 	// attempt may have succeeded.
 	sent, maybeApplied bool
@@ -70,7 +76,7 @@ func (c *commitClient) send(ctx context.Context, txn *eventspb.Txn) (*eventspb.O
 	}
 	ctx, cancel := c.finder.broker.group.WhileLed(ctx)
 	defer cancel()
-	l := &pendingCommit{txn: txn, done: make(chan struct{})}
+	l := &pendingCommit{txn: txn, bytes: len(data), done: make(chan struct{})}
 	if err := c.pending.add(sized[*pendingCommit]{l, len(data)}); err != nil {
 		return nil, err
 	}
@@ -136,7 +142,11 @@ func (c *commitClient) try(ctx context.Context, node string, batch []*pendingCom
 	if len(batch) == 0 {
 		return nil, context.Canceled
 	}
-	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
+	size := 0
+	for _, l := range batch {
+		size += l.bytes
+	}
+	ctx, cancel := context.WithTimeout(ctx, proposeTimeout+time.Duration(size/slowestCommit)*time.Second)
 	defer cancel()
 	res, status := client.Commit(ctx, &eventspb.CommitRequest{Txns: txns})
 	err = errorCodec().FromStatus(status)

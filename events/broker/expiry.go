@@ -47,6 +47,8 @@ type messageLease struct {
 	cancelled bool
 	// settling means that the leader has proposed a settlement.
 	settling bool
+	// stretched means that it has been extended for a slow link since its last renewal.
+	stretched bool
 	// vacated means that the call has ended, and that the holder is storing its outcome.
 	vacated bool
 	// placement and runner are set for the first lease of a batch that this leader has placed. telling means that
@@ -149,6 +151,7 @@ func (l *leaseManager) duration(policy events.Policy, asked time.Duration, serve
 func (l *leaseManager) renew(node string, req *eventspb.RenewRequest) *eventspb.RenewResponse {
 	l.abandon(req.GetAbandoned())
 	l.vacate(node, req.GetVacated())
+	l.renewArriving(node, req.GetArriving())
 	res := &eventspb.RenewResponse{}
 	for _, pb := range req.GetLeases() {
 		c := l.queue(pb.GetQueue()).leases[pb.GetSeq()]
@@ -172,9 +175,25 @@ func (l *leaseManager) renew(node string, req *eventspb.RenewRequest) *eventspb.
 			c.node = node // a lease from the journal has no node yet
 			c.until = l.now().Add(length)
 		}
+		c.stretched = false
 		heap.Fix(&l.expiries, c.index)
 	}
 	return res
+}
+
+// renewArriving extends the leases that are on their way to a node.
+func (l *leaseManager) renewArriving(node string, request uint64) {
+	if request == 0 {
+		return
+	}
+	until := l.now().Add(servedLease)
+	for _, c := range l.expiries {
+		granted := c.request == request && c.node == node
+		if granted && !c.settling && c.until.Before(until) {
+			c.until = until
+		}
+	}
+	heap.Init(&l.expiries)
 }
 
 // adopt takes over a previous leader's lease. It returns nil if the lease is no longer
@@ -215,6 +234,9 @@ func (l *leaseManager) expire(now time.Time) {
 	var over []*messageLease
 	for len(l.expiries) > 0 && !l.expiries[0].until.After(now) {
 		c := heap.Pop(&l.expiries).(*messageLease)
+		if l.stretch(c, now) {
+			continue
+		}
 		if !c.settling {
 			over = append(over, c)
 		} else {
@@ -225,6 +247,18 @@ func (l *leaseManager) expire(now time.Time) {
 	for _, c := range over {
 		l.settleLost(c)
 	}
+}
+
+// stretch gives the renewal of an expired lease more time if its node's link is slow, and reports whether it has.
+func (l *leaseManager) stretch(c *messageLease, now time.Time) bool {
+	renewed := c.queue.policy.Serve && !c.settling
+	if !renewed || c.stretched || l.slack == nil {
+		return false
+	}
+	c.stretched = true
+	c.until = now.Add(l.slack(c.node))
+	heap.Push(&l.expiries, c)
+	return true
 }
 
 // settleLost retries a message whose lease was lost, or dead-letters it after too many

@@ -217,3 +217,23 @@ func TestRenewalThatCrossesAReleaseCostsNoAttempt(t *testing.T) {
 		}
 	})
 }
+
+func TestLeaseLastsWhileItsResponseArrives(t *testing.T) {
+	t.Parallel()
+	inTerm(t, "", events.Policy{}, &eventspb.HoldingResponse{}, func(l *term) {
+		first := l.next(7, time.Second)
+		l.done(l.next(8, time.Second))
+		for range 10 {
+			time.Sleep(servedLease / 2)
+			if err := l.leases.do(l.t.Context(), func() { l.leases.renew("worker", &eventspb.RenewRequest{Arriving: 7}) }); err != nil {
+				l.t.Fatal(err)
+			}
+		}
+		if again := l.next(9, time.Second); again != nil {
+			l.t.Fatalf("%v was leased again", again)
+		}
+		if again := l.next(9, 2*servedLease); again.GetSeq() != first.GetSeq() {
+			l.t.Errorf("without renewals, the next lease is %v", again)
+		}
+	})
+}

@@ -15,6 +15,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/rpcwait"
 )
 
 // minSearchBackoff and maxSearchBackoff bound the delay between attempts to find the leader.
@@ -59,7 +60,7 @@ func (f *finder) connect(ctx context.Context, node string) (eventspb.EventsClien
 	return client, nil
 }
 
-// callTimeout applies to calls without a deadline.
+// callTimeout is how long a call without a deadline waits for its response to begin.
 const callTimeout = 15 * time.Second
 
 // call is like poll, but gives up early without a quorum.
@@ -78,7 +79,7 @@ func (f *finder) poll(ctx context.Context, rpc func(context.Context, eventspb.Ev
 func (f *finder) retry(ctx context.Context, longPoll bool, rpc func(context.Context, eventspb.EventsClient) error) error {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, callTimeout)
+		ctx, cancel = rpcwait.WithTimeout(ctx, callTimeout, nil)
 		defer cancel()
 	}
 	gaveUp, err := f.atLeader(ctx, longPoll, func(ctx context.Context, node string) (bool, error) {

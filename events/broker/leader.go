@@ -19,6 +19,8 @@ import (
 
 // leaderConfig configures one term as leader.
 type leaderConfig struct {
+	// slack, if set, is Broker.slack.
+	slack    func(node string) time.Duration
 	account  AccountFunc // may be nil
 	policy   func(name string) events.Policy
 	deleted  func(name string) bool // may be nil

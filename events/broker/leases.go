@@ -31,6 +31,7 @@ type leaseManager struct {
 	writer   *writer
 	now      func() time.Time // the replicated clock
 	wall     clock.Clock
+	slack    func(node string) time.Duration // may be nil
 	log      zerolog.Logger
 	counters *counters
 	path     string // the journal's path
@@ -90,6 +91,7 @@ var errLeadershipLost = errors.New("leadership lost")
 
 func newLeaseManager(l *leader) *leaseManager {
 	return &leaseManager{
+		slack: l.cfg.slack,
 		store: l.store, policy: l.cfg.policy, writer: l.writer, now: l.cfg.clock.Now, log: l.cfg.log, counters: l.cfg.counters,
 		fleet: l.cfg.fleet, askers: map[string]*leaseRequest{}, seen: map[string]time.Time{}, buckets: map[state.FunctionKey]*tokenBucket{},
 		path: l.cfg.journal, wall: l.cfg.wall, fence: l.cfg.skip.FirstFence(l.cfg.term),

@@ -18,6 +18,8 @@ type localLeases struct {
 	wake chan struct{}
 	// grants counts the leases that have arrived.
 	grants atomic.Uint64
+	// arriving is the ID of a request whose response has begun to arrive, or 0.
+	arriving atomic.Uint64
 
 	mu sync.Mutex
 	// term is the latest term to which this node has reported its leases. Grants from
@@ -57,6 +59,12 @@ func newLocalLeases() *localLeases {
 }
 
 func refOf(c *eventspb.Lease) messageRef { return messageRef{c.GetQueue(), c.GetSeq()} }
+
+// expect has the leases of a response renewed until it has arrived. On a slow link that can take longer than they last.
+func (l *localLeases) expect(request uint64) {
+	l.arriving.Store(request)
+	wake.Up(l.wake)
+}
 
 // accept records granted leases and returns their tasks. renewed selects automatic
 // renewal. It returns nil if the grant comes from a stale term. Exclusive leases count from

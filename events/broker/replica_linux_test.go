@@ -87,7 +87,7 @@ func TestCopyThatIsKilledAtAnyStepLeavesTheOldStateOrTheNew(t *testing.T) {
 		m := startDiskMember(t, dir)
 		snapshot, err := m.log.Snapshots.Newest()
 		succeed(t, err)
-		blobs, err := m.store.Blobs("", 10)
+		blobs, _, err := m.store.Blobs("", 10)
 		succeed(t, err)
 		if m.store.Applied() != snapshot.Index || !slices.Equal(blobs, []string{blobAt[snapshot.Index]}) {
 			t.Errorf("step %d: the snapshot is at %d, and the store at %d with %v", step, snapshot.Index, m.store.Applied(), blobs)

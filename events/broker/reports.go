@@ -26,10 +26,14 @@ const (
 func (b *Broker) collectLeases(ctx context.Context, term uint64, adopt adoptFunc, resume func()) bool {
 	asking, cancel := context.WithTimeout(ctx, orderedLease)
 	defer cancel()
-	defer time.AfterFunc(recoverTimeout, resume).Stop()
+	nodes := b.possibleHolders()
+	var slack time.Duration
+	for _, node := range nodes {
+		slack = max(slack, b.slack(node))
+	}
+	defer time.AfterFunc(recoverTimeout+slack, resume).Stop()
 	var all, live sync.WaitGroup
 	var missing atomic.Bool
-	nodes := b.possibleHolders()
 	for _, node := range nodes {
 		live.Add(1)
 		done := sync.OnceFunc(live.Done)
@@ -76,7 +80,7 @@ func (b *Broker) possibleHolders() []string {
 }
 
 func (b *Broker) fetchLeases(ctx context.Context, node string, term uint64) (*eventspb.HoldingResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, recoverTimeout/3)
+	ctx, cancel := context.WithTimeout(ctx, recoverTimeout/3+b.slack(node))
 	defer cancel()
 	client, err := b.dial(ctx, node)
 	if err != nil {

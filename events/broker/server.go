@@ -162,8 +162,8 @@ func (s *server) Blobs(ctx context.Context, req *eventspb.BlobsRequest) (*events
 		if err := l.proposer.readBarrier(ctx); err != nil {
 			return nil, err
 		}
-		digests, err := l.store.Blobs(req.GetAfter(), blobsPage)
-		return &eventspb.BlobsResponse{Digests: digests}, err
+		digests, transient, err := l.store.Blobs(req.GetAfter(), blobsPage)
+		return &eventspb.BlobsResponse{Digests: digests, Transient: transient}, err
 	})
 }
 

@@ -223,6 +223,10 @@ func (d *Dispatcher) runBatch(ctx context.Context, w *events.Work, stay stay) *b
 	kind, app, _, _ := events.Split(w.Queue) // a bad name has no rule
 	b := &batch{d: d, queue: w.Queue, kind: kind, stay: stay, leased: stay != stayUntilTurn, tasks: w.Tasks, outcomes: make([]outcome, len(w.Tasks))}
 	b.storing = ctx
+	if stay == stayIfSoon && w.Transit >= lookAhead/2 { // on a slow link, even messages are costly to send again
+		b.stay = stayUntilWanted
+		b.offerAt = time.Now().Add(w.Transit)
+	}
 	b.rule = d.cfg.Rules(w.Queue)
 	if b.rule == nil {
 		b.rule = &Rule{App: app}

@@ -79,7 +79,7 @@ const (
 	stayUntilTurn stay = iota
 	// stayIfSoon holds it only while it should begin within lookAhead.
 	stayIfSoon
-	// stayUntilWanted is for a batch whose payloads have been fetched. It goes back only if another node has room.
+	// stayUntilWanted is for a batch whose payloads have been fetched, or were slow to arrive. It goes back only if another node has room.
 	stayUntilWanted
 	// stayNever is for a batch that would fail for good if its node crashed.
 	stayNever

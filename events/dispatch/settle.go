@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/backoff"
@@ -30,7 +31,7 @@ func (b *batch) finish(ctx context.Context) {
 	ctx, release := withGrace(ctx)
 	defer release()
 	// The write must end before its context, or the quota would take it for one that may still commit.
-	ctx, write := events.BeginWrite(ctx, b.rule.App)
+	ctx, write := events.BeginWrite(blob.Patient(ctx), b.rule.App)
 	defer write.End()
 	b.d.settleInGroup(ctx, b.queue, b.settlements(ctx))
 }
@@ -96,7 +97,7 @@ func (d *Dispatcher) commit(ctx context.Context, all []settlement) error {
 		}
 	}
 	for n := uint32(1); ; n++ {
-		err := d.apply(ctx, txn)
+		err := d.apply(ctx, txn, all)
 		switch {
 		case err == nil, isRefusal(err):
 			return err
@@ -115,9 +116,15 @@ func (d *Dispatcher) commit(ctx context.Context, all []settlement) error {
 	}
 }
 
-func (d *Dispatcher) apply(ctx context.Context, txn *eventspb.Txn) error {
-	ctx, cancel := context.WithTimeout(ctx, events.MaxWait)
+// apply commits txn once. That may take long on a slow link, so it gives up only if the leases are lost.
+func (d *Dispatcher) apply(ctx context.Context, txn *eventspb.Txn, all []settlement) error {
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	defer time.AfterFunc(events.MaxWait, func() { // ends with ctx
+		for !allLost(all) && backoff.Sleep(ctx, time.Second) {
+		}
+		cancel()
+	}).Stop()
 	if len(txn.GetAppends())+len(txn.GetPuts()) == 0 {
 		return d.cfg.Log.Settle(ctx, txn.GetSettles()...)
 	}

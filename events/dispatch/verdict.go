@@ -11,6 +11,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/format"
@@ -270,7 +271,7 @@ func (b *batch) result(ctx context.Context, t *eventspb.Delivery, o *outcome, no
 		res.Body = o.response.body
 		res.Bytes = int64(len(o.response.body))
 		if len(res.Body) > maxInlineResult {
-			digest, _, err := b.d.cfg.Blobs.Put(ctx, bytes.NewReader(res.Body))
+			digest, _, err := b.d.cfg.Blobs.Put(blob.Transient(ctx), bytes.NewReader(res.Body))
 			res.Body = nil
 			switch {
 			case errors.Is(err, events.ErrQuota):
@@ -289,6 +290,7 @@ func (b *batch) result(ctx context.Context, t *eventspb.Delivery, o *outcome, no
 		return nil, fmt.Errorf("encode result: %w", err)
 	}
 	put.Value = value
+	put.Transient = len(put.GetBlobs()) > 0
 	return put, nil
 }
 

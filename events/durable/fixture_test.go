@@ -149,10 +149,10 @@ func (f *fixture) Put(_ context.Context, r io.Reader) (string, int64, error) {
 
 // OpenAt behaves as if blobs without a reference were collected at once.
 func (f *fixture) OpenAt(ctx context.Context, digest string, offset int64) (io.ReadCloser, error) {
-	for referenced := range f.broker.Blobs(ctx) {
-		if data, ok := f.blobs.Load(digest); ok && referenced == digest {
-			return io.NopCloser(bytes.NewReader(data.([]byte)[offset:])), nil
-		}
+	referenced := false
+	err := f.broker.Blobs(ctx, func(hex string, _ bool) { referenced = referenced || hex == digest })
+	if data, ok := f.blobs.Load(digest); ok && referenced && err == nil {
+		return io.NopCloser(bytes.NewReader(data.([]byte)[offset:])), nil
 	}
 	return nil, errors.New("the blob is lost")
 }

@@ -595,8 +595,10 @@ type Append struct {
 	// same queue or stream adds nothing and returns the original receipt.
 	Dedup string `protobuf:"bytes,5,opt,name=dedup,proto3" json:"dedup,omitempty"`
 	// If set, the message goes straight to the queue's dead letters, after this many attempts.
-	DeadReason    string `protobuf:"bytes,200,opt,name=dead_reason,json=deadReason,proto3" json:"dead_reason,omitempty"`
-	Attempt       uint32 `protobuf:"varint,201,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	DeadReason string `protobuf:"bytes,200,opt,name=dead_reason,json=deadReason,proto3" json:"dead_reason,omitempty"`
+	Attempt    uint32 `protobuf:"varint,201,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// The message's blobs live for one call, and need fewer copies. Queues only.
+	Transient     bool `protobuf:"varint,6,opt,name=transient,proto3" json:"transient,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -678,6 +680,13 @@ func (x *Append) GetAttempt() uint32 {
 		return x.Attempt
 	}
 	return 0
+}
+
+func (x *Append) GetTransient() bool {
+	if x != nil {
+		return x.Transient
+	}
+	return false
 }
 
 // Receipt identifies a stored message.
@@ -1483,7 +1492,9 @@ type Put struct {
 	// Omits the change record if the item already has this value.
 	QuietIfSame bool `protobuf:"varint,11,opt,name=quiet_if_same,json=quietIfSame,proto3" json:"quiet_if_same,omitempty"`
 	// The item serves other items, as an index entry does. RangeResponse.total leaves it out.
-	Auxiliary     bool `protobuf:"varint,12,opt,name=auxiliary,proto3" json:"auxiliary,omitempty"`
+	Auxiliary bool `protobuf:"varint,12,opt,name=auxiliary,proto3" json:"auxiliary,omitempty"`
+	// The item's blobs live for one call, and need fewer copies.
+	Transient     bool `protobuf:"varint,13,opt,name=transient,proto3" json:"transient,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1598,6 +1609,13 @@ func (x *Put) GetQuietIfSame() bool {
 func (x *Put) GetAuxiliary() bool {
 	if x != nil {
 		return x.Auxiliary
+	}
+	return false
+}
+
+func (x *Put) GetTransient() bool {
+	if x != nil {
+		return x.Transient
 	}
 	return false
 }
@@ -3443,7 +3461,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\benvelope\x18\a \x01(\fR\benvelope\"7\n" +
 	"\vKafkaHeader\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value\"\xbe\x01\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\"\xdc\x01\n" +
 	"\x06Append\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x16\n" +
 	"\x06stream\x18\x02 \x01(\tR\x06stream\x12\x18\n" +
@@ -3452,7 +3470,8 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x05dedup\x18\x05 \x01(\tR\x05dedup\x12 \n" +
 	"\vdead_reason\x18\xc8\x01 \x01(\tR\n" +
 	"deadReason\x12\x19\n" +
-	"\aattempt\x18\xc9\x01 \x01(\rR\aattempt\"I\n" +
+	"\aattempt\x18\xc9\x01 \x01(\rR\aattempt\x12\x1c\n" +
+	"\ttransient\x18\x06 \x01(\bR\ttransient\"I\n" +
 	"\aReceipt\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1c\n" +
@@ -3516,7 +3535,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x06exists\x18\x05 \x01(\bH\x00R\x06exists\x12\x18\n" +
 	"\x06newest\x18\x06 \x01(\x04H\x00R\x06newest\x12\x16\n" +
 	"\x05fewer\x18\a \x01(\x04H\x00R\x05fewerB\x06\n" +
-	"\x04test\"\xce\x02\n" +
+	"\x04test\"\xec\x02\n" +
 	"\x03Put\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
@@ -3532,7 +3551,8 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x04owns\x18\n" +
 	" \x01(\tR\x04owns\x12\"\n" +
 	"\rquiet_if_same\x18\v \x01(\bR\vquietIfSame\x12\x1c\n" +
-	"\tauxiliary\x18\f \x01(\bR\tauxiliary\"6\n" +
+	"\tauxiliary\x18\f \x01(\bR\tauxiliary\x12\x1c\n" +
+	"\ttransient\x18\r \x01(\bR\ttransient\"6\n" +
 	"\x05Timer\x12\x17\n" +
 	"\aunix_ms\x18\x01 \x01(\x03R\x06unixMs\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\"J\n" +

@@ -525,7 +525,9 @@ type RenewRequest struct {
 	// Respond only once the live nodes have reported their leases to this leader.
 	AfterReports bool `protobuf:"varint,4,opt,name=after_reports,json=afterReports,proto3" json:"after_reports,omitempty"`
 	// Leases whose calls have ended. They no longer count towards LeaseRequest.hold.
-	Vacated       []*Lease `protobuf:"bytes,5,rep,name=vacated,proto3" json:"vacated,omitempty"`
+	Vacated []*Lease `protobuf:"bytes,5,rep,name=vacated,proto3" json:"vacated,omitempty"`
+	// A LeaseRequest whose response is still on its way to the node. The leader renews its leases too.
+	Arriving      uint64 `protobuf:"varint,6,opt,name=arriving,proto3" json:"arriving,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -593,6 +595,13 @@ func (x *RenewRequest) GetVacated() []*Lease {
 		return x.Vacated
 	}
 	return nil
+}
+
+func (x *RenewRequest) GetArriving() uint64 {
+	if x != nil {
+		return x.Arriving
+	}
+	return 0
 }
 
 type RenewResponse struct {
@@ -1889,7 +1898,9 @@ func (x *BlobsRequest) GetAfter() string {
 type BlobsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Sorted hex SHA-256 digests; empty after the last page.
-	Digests       []string `protobuf:"bytes,1,rep,name=digests,proto3" json:"digests,omitempty"`
+	Digests []string `protobuf:"bytes,1,rep,name=digests,proto3" json:"digests,omitempty"`
+	// For each, whether all its references are transient.
+	Transient     []bool `protobuf:"varint,2,rep,packed,name=transient,proto3" json:"transient,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1927,6 +1938,13 @@ func (*BlobsResponse) Descriptor() ([]byte, []int) {
 func (x *BlobsResponse) GetDigests() []string {
 	if x != nil {
 		return x.Digests
+	}
+	return nil
+}
+
+func (x *BlobsResponse) GetTransient() []bool {
+	if x != nil {
+		return x.Transient
 	}
 	return nil
 }
@@ -2158,13 +2176,14 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\rLeaseResponse\x120\n" +
 	"\abatches\x18\x01 \x03(\v2\x16.covey.events.v1.BatchR\abatches\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1b\n" +
-	"\twaited_ms\x18\x03 \x01(\x03R\bwaitedMs\"\xce\x01\n" +
+	"\twaited_ms\x18\x03 \x01(\x03R\bwaitedMs\"\xea\x01\n" +
 	"\fRenewRequest\x12.\n" +
 	"\x06leases\x18\x01 \x03(\v2\x16.covey.events.v1.LeaseR\x06leases\x12\x19\n" +
 	"\blease_ms\x18\x02 \x01(\x03R\aleaseMs\x12\x1c\n" +
 	"\tabandoned\x18\x03 \x01(\x04R\tabandoned\x12#\n" +
 	"\rafter_reports\x18\x04 \x01(\bR\fafterReports\x120\n" +
-	"\avacated\x18\x05 \x03(\v2\x16.covey.events.v1.LeaseR\avacated\"q\n" +
+	"\avacated\x18\x05 \x03(\v2\x16.covey.events.v1.LeaseR\avacated\x12\x1a\n" +
+	"\barriving\x18\x06 \x01(\x04R\barriving\"q\n" +
 	"\rRenewResponse\x12*\n" +
 	"\x04lost\x18\x01 \x03(\v2\x16.covey.events.v1.LeaseR\x04lost\x124\n" +
 	"\tcancelled\x18\x02 \x03(\v2\x16.covey.events.v1.LeaseR\tcancelled\"\x88\x01\n" +
@@ -2257,9 +2276,10 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\x05lease\x18\x01 \x01(\v2\x16.covey.events.v1.LeaseR\x05lease\x12!\n" +
 	"\fremaining_ms\x18\x02 \x01(\x03R\vremainingMs\"$\n" +
 	"\fBlobsRequest\x12\x14\n" +
-	"\x05after\x18\x01 \x01(\tR\x05after\")\n" +
+	"\x05after\x18\x01 \x01(\tR\x05after\"G\n" +
 	"\rBlobsResponse\x12\x18\n" +
-	"\adigests\x18\x01 \x03(\tR\adigests\"<\n" +
+	"\adigests\x18\x01 \x03(\tR\adigests\x12\x1c\n" +
+	"\ttransient\x18\x02 \x03(\bR\ttransient\"<\n" +
 	"\x10ReferrersRequest\x12\x14\n" +
 	"\x05blobs\x18\x01 \x03(\tR\x05blobs\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\fR\x04from\"`\n" +

@@ -41,11 +41,12 @@ func (w *writeTxn) putItem(p *eventspb.Put) {
 	size := uint64(len(p.GetKey())+len(p.GetValue())) + p.GetBlobBytes()
 	w.write(items, key, &storepb.Item{
 		Item: item, Blobs: p.GetBlobs(), Bytes: size, Timer: p.GetTimer(), Owns: p.GetOwns(), Auxiliary: p.GetAuxiliary(),
+		Transient: p.GetTransient(),
 	})
 	if t := p.GetTimer(); t != nil {
 		w.put(timers, timerKey(t, key), []byte(t.GetQueue()))
 	}
-	w.retainBlobs(p.GetBlobs()...)
+	w.retainBlobs(p.GetTransient(), p.GetBlobs()...)
 	if item.GetDeadlineMs() > 0 {
 		w.put(expiry, expiryKey(item.GetDeadlineMs(), expiresItem, key), emptyValue)
 	}
@@ -94,7 +95,7 @@ func (w *writeTxn) clearItem(keyspace *storepb.Keyspace, old *storepb.Item) {
 	if t := old.GetTimer(); t != nil {
 		w.remove(timers, timerKey(t, key))
 	}
-	w.releaseBlobs(old.GetBlobs()...)
+	w.releaseBlobs(old.GetTransient(), old.GetBlobs()...)
 	keyspace.Count--
 	keyspace.Bytes -= old.GetBytes()
 	if old.GetAuxiliary() {
@@ -276,17 +277,19 @@ func (st *Store) NextExpiry() (ms int64, ok bool, err error) {
 }
 
 // Blobs returns the sorted hex digests of referenced blobs, starting after the given
-// one.
-func (st *Store) Blobs(after string, max int) (found []string, err error) {
+// one, and for each whether all its references are transient.
+func (st *Store) Blobs(after string, max int) (found []string, transient []bool, err error) {
 	from := append([]byte(after), 0)
 	if after == "" {
 		from = nil
 	}
 	err = st.read(func(v *view) {
-		v.each(blobs, nil, from, func(key, _ []byte) bool {
+		v.each(blobs, nil, from, func(key, value []byte) bool {
+			all, brief := blobCounts(value)
 			found = append(found, string(key))
+			transient = append(transient, all == brief)
 			return len(found) < max
 		})
 	})
-	return found, err
+	return found, transient, err
 }

@@ -22,7 +22,7 @@ const (
 	items                   // keyspace, key → Item
 	dedups                  // queue, stream, txnOwner or tombstoneOwner, dedup key → DedupEntry
 	expiry                  // time, kind, key in items or dedups → empty
-	blobs                   // digest → reference count
+	blobs                   // digest → reference count, and that of the transient ones if any
 	garbage                 // list, stream or keyspace → Garbage
 	timers                  // date, key in items → queue name
 	bucketCount

@@ -107,6 +107,6 @@ func (w *writeTxn) releasePayload(h *storepb.Header) {
 		w.releaseRecord(h.GetStream(), h.GetPosition())
 		return
 	}
-	w.releaseBlobs(h.GetBlob())
-	w.releaseBlobs(h.GetPieces()...)
+	w.releaseBlobs(h.GetTransient(), h.GetBlob())
+	w.releaseBlobs(h.GetTransient(), h.GetPieces()...)
 }

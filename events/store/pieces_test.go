@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 	"testing"
 
@@ -22,7 +23,7 @@ func TestMessageKeepsItsPiecesUntilItIsGone(t *testing.T) {
 	step := func(txn *eventspb.Txn, blobs, referrers int) {
 		t.Helper()
 		l.do(txn)
-		if found, err := l.Blobs("", 10); err != nil || len(found) != blobs {
+		if found, _, err := l.Blobs("", 10); err != nil || len(found) != blobs {
 			t.Fatalf("after %v, the store references %v, %v", txn, found, err)
 		}
 		if found, err := l.Referrers(&eventspb.ReferrersRequest{Blobs: []string{strings.Repeat("2", 64)}}); err != nil || len(found.GetReferrers()) != referrers {
@@ -33,4 +34,25 @@ func TestMessageKeepsItsPiecesUntilItIsGone(t *testing.T) {
 	step(&eventspb.Txn{Settles: []*eventspb.Settle{settle("q", 1, 1, eventspb.Verdict_VERDICT_DEAD)}}, 2, 1)
 	step(&eventspb.Txn{Redrives: []*eventspb.Redrive{{Queue: "q"}}}, 2, 1)
 	step(&eventspb.Txn{Purges: []*eventspb.Purge{{Queue: "q", Seqs: []uint64{2}}}}, 0, 0)
+}
+
+func TestBlobIsTransientWhileAllItsReferencesAre(t *testing.T) {
+	t.Parallel()
+	l := newFixture(t)
+	digest := strings.Repeat("1", 64)
+	step := func(txn *eventspb.Txn, want ...bool) {
+		t.Helper()
+		l.do(txn)
+		if _, transient, err := l.Blobs("", 10); err != nil || !slices.Equal(transient, want) {
+			t.Fatalf("after %v: %v, %v", txn, transient, err)
+		}
+	}
+	put := func(key string, transient bool) *eventspb.Txn {
+		return &eventspb.Txn{Puts: []*eventspb.Put{{Keyspace: "k", Key: key, Blobs: []string{digest}, Transient: transient}}}
+	}
+	step(&eventspb.Txn{Appends: []*eventspb.Append{{Queue: "q", Message: events.Encode(&eventspb.Message{Id: "m", Blob: digest}), Transient: true}}}, true)
+	step(put("item", false), false)
+	step(&eventspb.Txn{Settles: []*eventspb.Settle{settle("q", 1, 1, eventspb.Verdict_VERDICT_DONE)}}, false)
+	step(put("item", true), true)
+	step(&eventspb.Txn{Deletes: []*eventspb.Delete{{Keyspace: "k", Key: "item"}}})
 }

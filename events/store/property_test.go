@@ -481,7 +481,7 @@ func checkCleanup(t *rapid.T, m *Store, want *model) {
 	want.expire()
 	var blobs []string
 	for {
-		page, err := m.Blobs(strings.Join(blobs[max(len(blobs)-1, 0):], ""), 2)
+		page, _, err := m.Blobs(strings.Join(blobs[max(len(blobs)-1, 0):], ""), 2)
 		if err != nil {
 			t.Fatalf("blobs: %v", err)
 		}

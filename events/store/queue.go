@@ -21,7 +21,7 @@ func (w *writeTxn) enqueue(a *eventspb.Append, l *storepb.Envelope) *eventspb.Re
 	}
 	h := &storepb.Header{
 		Id: l.GetId(), Key: l.GetKey(), AcceptedUnixMs: w.wallMs, AcceptedMs: w.state.GetClockMs(), Blob: l.GetBlob(),
-		Barrier: l.GetBarrier(), Attempt: 1, DueMs: w.after(a.GetDelayMs()),
+		Barrier: l.GetBarrier(), Attempt: 1, DueMs: w.after(a.GetDelayMs()), Transient: a.GetTransient(),
 	}
 	h.Bytes = uint64(max(l.GetBlobBytes(), 0))
 	for _, piece := range l.GetPieces() {
@@ -35,8 +35,8 @@ func (w *writeTxn) enqueue(a *eventspb.Append, l *storepb.Envelope) *eventspb.Re
 		h.DueMs = 0
 	}
 	value := w.pack(h, a.GetMessage())
-	w.retainBlobs(h.GetBlob())
-	w.retainBlobs(h.GetPieces()...)
+	w.retainBlobs(h.GetTransient(), h.GetBlob())
+	w.retainBlobs(h.GetTransient(), h.GetPieces()...)
 	q.Last = w.next(q.GetLast())
 	w.addMessage(list, q.GetLast(), h, value)
 	return w.remember(q.GetId(), a.GetDedup(), &eventspb.Receipt{Seq: q.GetLast(), Id: l.GetId()})

@@ -115,5 +115,5 @@ func (w *writeTxn) forget(f *eventspb.Forget) {
 	digest := h.GetBlob()
 	h.Blob = ""
 	w.put(records, seqKey(id, f.GetPosition()), append(w.withHeader(h, len(msg)), msg...))
-	w.releaseBlobs(digest)
+	w.releaseBlobs(false, digest)
 }

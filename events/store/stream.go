@@ -27,7 +27,7 @@ func (w *writeTxn) record(name string, l *storepb.Envelope, msg []byte, dedup st
 	}
 	h.Bytes = uint64(max(l.GetBlobBytes(), 0))
 	value := w.pack(h, msg)
-	w.retainBlobs(h.GetBlob())
+	w.retainBlobs(false, h.GetBlob())
 	w.extend(s)
 	s.Bytes += h.GetBytes()
 	w.put(records, seqKey(s.GetId(), s.GetLast()), value)
@@ -140,7 +140,7 @@ func (w *writeTxn) dropRecord(stream, position uint64) (size uint64) {
 		return h.GetBytes()
 	}
 	w.remove(records, key)
-	w.releaseBlobs(h.GetBlob())
+	w.releaseBlobs(false, h.GetBlob())
 	return h.GetBytes()
 }
 

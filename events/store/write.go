@@ -257,23 +257,40 @@ func (w *writeTxn) keyspace(name string) *storepb.Keyspace {
 }
 
 // retainBlobs adds a reference to each blob, ignoring empty digests.
-func (w *writeTxn) retainBlobs(digests ...string) { w.countBlobs(digests, 1) }
+func (w *writeTxn) retainBlobs(transient bool, digests ...string) {
+	w.countBlobs(digests, transient, 1)
+}
 
 // releaseBlobs removes a reference from each blob.
-func (w *writeTxn) releaseBlobs(digests ...string) { w.countBlobs(digests, ^uint64(0)) }
+func (w *writeTxn) releaseBlobs(transient bool, digests ...string) {
+	w.countBlobs(digests, transient, ^uint64(0))
+}
 
-// countBlobs adds to each blob's reference count, modulo 2^64.
-func (w *writeTxn) countBlobs(digests []string, add uint64) {
+// countBlobs adds to each blob's reference counts, modulo 2^64.
+func (w *writeTxn) countBlobs(digests []string, transient bool, add uint64) {
 	for _, digest := range digests {
 		if digest == "" {
 			continue
 		}
-		n, _ := cutNumber(w.get(blobs, []byte(digest)))
-		n += add
-		if n == 0 {
-			w.remove(blobs, []byte(digest))
-			continue
+		all, brief := blobCounts(w.get(blobs, []byte(digest)))
+		all += add
+		if transient {
+			brief += add
 		}
-		w.put(blobs, []byte(digest), number(nil, n))
+		switch {
+		case all == 0:
+			w.remove(blobs, []byte(digest))
+		case brief == 0:
+			w.put(blobs, []byte(digest), number(nil, all))
+		default:
+			w.put(blobs, []byte(digest), number(number(nil, all), brief))
+		}
 	}
+}
+
+// blobCounts decodes the numbers of a blob's references, and of the transient ones among them.
+func blobCounts(value []byte) (all, transient uint64) {
+	all, rest := cutNumber(value)
+	transient, _ = cutNumber(rest)
+	return all, transient
 }

@@ -4477,6 +4477,9 @@ components:
           description: '`unavailable` and `lost` count the blobs with no copy. They are lost if no node is unreachable.'
           type: integer
         repaired: {description: '`repaired` counts the copies that the repair in progress has made.', type: integer}
+        transient:
+          description: '`transient` counts the payloads and results of calls that need one copy fewer.'
+          type: integer
         unavailable:
           description: '`unavailable` and `lost` count the blobs with no copy. They are lost if no node is unreachable.'
           type: integer

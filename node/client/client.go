@@ -23,6 +23,10 @@ type endpoint struct {
 	// failed is the time of the last connection failure in Unix nanoseconds, or 0 after
 	// a success.
 	failed atomic.Int64
+	// heard is when its latest response began. It is kept only with Config.ResponseTimeout.
+	heard atomic.Pointer[time.Time]
+	// local is set if the node is known to be on this machine.
+	local atomic.Bool
 }
 
 // avoidFor is how long a failed endpoint is tried only as a last resort.
@@ -76,7 +80,7 @@ func (c *Client) Addresses() []string {
 func (c *Client) pick(tried []*endpoint) *endpoint {
 	n := uint32(len(c.cfg.Addresses))
 	start := c.next.Add(1)
-	now := time.Now().UnixNano()
+	now := time.Now()
 	var oldest *endpoint
 	for i, e := range c.endpoints {
 		if uint32(i) < n { // fallbacks keep their order
@@ -85,7 +89,7 @@ func (c *Client) pick(tried []*endpoint) *endpoint {
 		if slices.Contains(tried, e) {
 			continue
 		}
-		if failed := e.failed.Load(); failed == 0 || now-failed > int64(avoidFor) {
+		if !e.avoided(now) {
 			return e
 		}
 		if oldest == nil || e.failed.Load() < oldest.failed.Load() {
@@ -93,6 +97,12 @@ func (c *Client) pick(tried []*endpoint) *endpoint {
 		}
 	}
 	return oldest
+}
+
+// avoided reports whether the endpoint has lately failed.
+func (e *endpoint) avoided(now time.Time) bool {
+	failed := e.failed.Load()
+	return failed != 0 && now.UnixNano()-failed <= int64(avoidFor)
 }
 
 // markFailed, markSilent and markWorking record whether the endpoint is reachable.

@@ -40,9 +40,9 @@ type Config struct {
 	// DialTimeout limits each connection attempt, and so the delay that a powered-off
 	// machine adds to a call. The default is 2 s.
 	DialTimeout time.Duration
-	// ResponseTimeout, if set, limits the wait for a response to begin. The client then avoids an address
-	// that timed out for a minute, so a frozen node delays it only once. It must exceed the longest
-	// synchronous call.
+	// ResponseTimeout, if set, limits how long a request may stand still before its response begins. The client then avoids
+	// the address for a minute, so a frozen node delays it only once. It must exceed the longest synchronous call.
+	// A large upload waits for as long as its node answers other requests, because that node may be passing it on.
 	ResponseTimeout time.Duration
 	// MaxConns bounds the connections to one address; 0 means no bound.
 	MaxConns int
@@ -118,7 +118,6 @@ func (c *Config) transport(host string) *http.Transport {
 		DialContext:           (&net.Dialer{Timeout: c.DialTimeout, KeepAlive: 15 * time.Second}).DialContext,
 		TLSClientConfig:       c.tlsFor(host),
 		TLSHandshakeTimeout:   c.DialTimeout,
-		ResponseHeaderTimeout: c.ResponseTimeout,
 		ExpectContinueTimeout: c.DialTimeout,
 		// 1,024 callers may each keep one connection to each node.
 		MaxIdleConnsPerHost: 1024,

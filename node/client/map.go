@@ -187,6 +187,8 @@ func (c *Client) Map(ctx context.Context, inputs <-chan MapInput, opts MapOption
 		return MapProgress{}, fmt.Errorf("configure map: %w", err)
 	}
 	r := newMapRun(c, inputs, opts)
+	defer r.uploadsOver.close()
+	defer r.downloadsOver.close()
 	if err := r.begin(ctx); err != nil {
 		return MapProgress{}, err
 	}

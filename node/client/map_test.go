@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/sha256"
@@ -15,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -644,5 +646,38 @@ func TestLargeResponseInTheSharedDirectoryIsPrivate(t *testing.T) {
 	}}
 	if _, err := mapper(t, time.Minute, newFakeQueue()).Map(t.Context(), inputs, opts); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestUploadWaitsWhileItsNodeAnswersOthers(t *testing.T) {
+	t.Parallel()
+	for _, frozen := range []bool{false, true} {
+		var uploads, probes atomic.Int64
+		stored := make(chan struct{})
+		slow := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path != "/livez" {
+				uploads.Add(1)
+				_, _ = io.Copy(io.Discard, r.Body)
+			} else if !frozen {
+				if probes.Add(1) == 3 {
+					close(stored)
+				}
+				return
+			}
+			select {
+			case <-stored:
+			case <-r.Context().Done():
+			}
+		})
+		var others atomic.Int64
+		c := mapper(t, time.Second, slow, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { others.Add(1) }))
+		open := func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(make([]byte, 1<<20))), nil }
+		err := c.PutObject(t.Context(), "default", "b", "k", "", open, 1<<20)
+		if err != nil || uploads.Load() != 1 || frozen != (others.Load() == 1) {
+			t.Errorf("frozen is %v: %d uploads, and %d to another node: %v", frozen, uploads.Load(), others.Load(), err)
+		}
+		if frozen && (c.PutObject(t.Context(), "default", "b", "k", "", open, 1<<20) != nil || uploads.Load() != 1) {
+			t.Error("the frozen node got the next upload too")
+		}
 	}
 }

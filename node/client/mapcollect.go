@@ -189,7 +189,8 @@ func (r *mapRun) fetch(ctx context.Context, c *mapCall, inMemory bool) (response
 }
 
 func (r *mapRun) copyResponse(ctx context.Context, id string, to io.Writer) (sum [sha256.Size]byte, _ error) {
-	t := newTransfer(ctx, &r.received)
+	t := newTransfer(ctx, r.downloadsOver, &r.received)
+	t.watch()
 	hash := sha256.New()
 	local, remote := t.end(r.client.InvocationResult(t.ctx, r.Call.App, id, transferWriter{io.MultiWriter(to, hash), t}))
 	return [sha256.Size]byte(hash.Sum(nil)), cmp.Or(local, remote)

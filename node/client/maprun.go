@@ -66,9 +66,10 @@ type mapRun struct {
 	succeeded, stopped bool
 
 	// Workers share these.
-	reached        atomic.Bool // set once the cluster has answered
-	outage         atomic.Pointer[error]
-	sent, received atomic.Int64
+	uploadsOver, downloadsOver *spread
+	reached                    atomic.Bool // set once the cluster has answered
+	outage                     atomic.Pointer[error]
+	sent, received             atomic.Int64
 }
 
 // mapItem is an input between its reading and its report.
@@ -114,6 +115,7 @@ func newMapRun(c *Client, inputs <-chan MapInput, opts MapOptions) *mapRun {
 	return &mapRun{
 		MapOptions: opts, client: c, nonce: ulid.Make().String(), inputs: inputs, window: mapWindow{limit: opts.Parallel},
 		outcomes: make(chan func() error), finished: map[int]*mapItem{}, unreleased: map[string]bool{},
+		uploadsOver: newSpread(c), downloadsOver: newSpread(c),
 		progress: MapProgress{Nodes: map[string]MapShare{}},
 		poller:   mapPoller{began: time.Now(), swept: time.Now(), pause: minMapPoll},
 	}

@@ -260,7 +260,10 @@ func (r *mapRun) upload(ctx context.Context, c *mapCall, key string, alone bool)
 	call.Size = c.input.bytes()
 	var unreadable error
 	inDoubt, err := r.persistSubmission(ctx, func(ctx context.Context) error {
-		t := newTransfer(ctx, &r.sent)
+		t := newTransfer(ctx, r.uploadsOver, &r.sent)
+		if r.client.cfg.ResponseTimeout == 0 { // which would watch it better
+			t.watch()
+		}
 		call.Open = func() (io.ReadCloser, error) { return t.open(&c.input) }
 		_, err := r.client.Submit(t.ctx, &call, AsyncOptions{Key: key, Watched: true, InputName: c.input.InputName, Output: c.input.Output})
 		unreadable, err = t.end(err)

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// stallTimeout is how long a transfer may stand still. A frozen node neither answers nor closes its connections.
+// stallTimeout is how long a download may stand still. A frozen node neither answers nor closes its connections.
 const stallTimeout = time.Minute
 
 var errStalled = errors.New("the transfer has stalled")
@@ -19,24 +19,34 @@ var errStalled = errors.New("the transfer has stalled")
 type transfer struct {
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
-	stalled *time.Timer
+	stalled *time.Timer // may be nil
 	count   *atomic.Int64
+	bytes   atomic.Int64
+	routed  func(bytes int64)
 }
 
 // localError is a failure to read an input or to write a response.
 type localError struct{ error }
 
 // newTransfer begins a transfer, which must use the transfer's ctx and call end.
-func newTransfer(ctx context.Context, count *atomic.Int64) *transfer {
+func newTransfer(ctx context.Context, over *spread, count *atomic.Int64) *transfer {
 	t := &transfer{count: count}
+	ctx, t.routed = over.route(ctx)
 	t.ctx, t.cancel = context.WithCancelCause(ctx)
-	t.stalled = time.AfterFunc(stallTimeout, func() { t.cancel(errStalled) })
 	return t
+}
+
+// watch ends the transfer if it stands still.
+func (t *transfer) watch() {
+	t.stalled = time.AfterFunc(stallTimeout, func() { t.cancel(errStalled) })
 }
 
 // moved notes n bytes, and ends the transfer if err is a local failure.
 func (t *transfer) moved(n int, err error) {
-	t.stalled.Reset(stallTimeout)
+	if t.stalled != nil {
+		t.stalled.Reset(stallTimeout)
+	}
+	t.bytes.Add(int64(n))
 	t.count.Add(int64(n))
 	if err != nil && !errors.Is(err, io.EOF) {
 		t.cancel(localError{err})
@@ -45,7 +55,10 @@ func (t *transfer) moved(n int, err error) {
 
 // end takes the request's error. It returns a local failure, or else the error, which is transient if the transfer was cut.
 func (t *transfer) end(err error) (local, remote error) {
-	t.stalled.Stop()
+	if t.stalled != nil {
+		t.stalled.Stop()
+	}
+	t.routed(t.bytes.Load())
 	cause := context.Cause(t.ctx)
 	t.cancel(nil)
 	if failure, ok := errors.AsType[localError](cause); ok && err != nil {

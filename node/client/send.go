@@ -61,7 +61,10 @@ func (c *Client) do(ctx context.Context, req *request, consume func(*http.Respon
 	var tried []*endpoint // in this round over all endpoints
 	var lost error        // first lost response; if set, the request may have run
 	for attempt := 1; ; attempt++ {
-		ep := c.pick(tried)
+		ep, routed := ctx.Value(routeKey{}).(*endpoint)
+		if !routed || attempt > 1 {
+			ep = c.pick(tried)
+		}
 		err := c.attempt(ctx, ep, req, lost != nil, consume)
 		if err == nil {
 			return nil
@@ -172,7 +175,9 @@ func (c *Client) attempt(ctx context.Context, ep *endpoint, req *request, repeat
 			written.Store(true)
 		}
 	}}
-	hreq, err := c.build(httptrace.WithClientTrace(ctx, trace), ep, req, repeated)
+	sending, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	hreq, err := c.build(httptrace.WithClientTrace(sending, trace), ep, req, repeated)
 	if err != nil {
 		return err
 	}
@@ -181,11 +186,11 @@ func (c *Client) attempt(ctx context.Context, ep *endpoint, req *request, repeat
 		hreq.Body = withheld
 		hreq.GetBody = nil // its copy would go unnoticed
 	}
-	resp, err := ep.http.Do(hreq)
+	resp, err := ep.send(hreq, c.cfg.ResponseTimeout, cancel)
 	if err != nil {
 		switch {
 		case ctx.Err() != nil:
-		case c.cfg.ResponseTimeout > 0 && os.IsTimeout(err):
+		case c.cfg.ResponseTimeout > 0 && (os.IsTimeout(err) || errors.Is(context.Cause(sending), errSilent)):
 			ep.markSilent()
 		default:
 			ep.markFailed()
@@ -194,6 +199,9 @@ func (c *Client) attempt(ctx context.Context, ep *endpoint, req *request, repeat
 		return &sendError{started: written.Load(), err: fmt.Errorf("%s %s: %w", req.method, ep.prefix+req.path, cause)}
 	}
 	defer resp.Body.Close()
+	if c.cfg.ResponseTimeout > 0 {
+		ep.heard.Store(new(time.Now()))
+	}
 	if !resp.Close { // a node that is shutting down sends Connection: close
 		ep.markWorking()
 	}

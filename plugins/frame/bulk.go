@@ -11,6 +11,9 @@ import (
 	"sync"
 )
 
+// maxIdleConns limits the connections that a BulkPool keeps for later calls.
+const maxIdleConns = 32
+
 // BulkPoolConfig configures a BulkPool.
 type BulkPoolConfig struct {
 	// Open creates a session with Bulk set, on a new connection. Required.
@@ -96,7 +99,9 @@ func (l *BulkPool) run(s *Session) {
 func (l *BulkPool) Put(s *Session) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.closed && s.Err() == nil {
+	if len(l.idle) == maxIdleConns {
+		_ = s.Close()
+	} else if !l.closed && s.Err() == nil {
 		l.idle = append(l.idle, s)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -45,6 +46,8 @@ type call struct {
 	body   assembly
 	stream *streamReader // set for a streamed reply
 	timer  *time.Timer   // created on first use
+	// arriving is set once the reader assembles the reply's body.
+	arriving atomic.Bool
 }
 
 // until returns a channel that fires at deadline, or nil if deadline is zero. Call stop
@@ -90,6 +93,7 @@ func (p *Pool) putCall(c *call) {
 	c.err = nil
 	c.body = assembly{}
 	c.stream = nil
+	c.arriving.Store(false)
 	p.calls.Put(c)
 }
 
@@ -100,29 +104,24 @@ func (p *Pool) putCall(c *call) {
 // Transport errors wrap [ErrClosed], and also [ErrNotStarted] if the call did not
 // start. ERROR and REFUSED are returned as replies, not errors.
 func (s *Session) Call(ctx context.Context, t Type, head Appender, body []byte) (Reply, error) {
-	return s.CallUntil(ctx, time.Time{}, t, head, body)
+	return s.CallWith(ctx, CallOptions{}, t, head, body)
 }
 
-// CallUntil is [Session.Call] with an optional deadline, which is cheaper than a
-// context deadline.
-func (s *Session) CallUntil(ctx context.Context, deadline time.Time, t Type, head Appender, body []byte) (Reply, error) {
-	return s.roundTrip(ctx, patience{deadline: deadline}, t, head, body)
+// CallOptions says how long a call waits for its reply. The zero value waits until the context is done.
+type CallOptions struct {
+	// Deadline is optional, and cheaper than a context's.
+	Deadline time.Time
+	// ToEnd is for a call that must not stop halfway. If the context is done after the call was sent, the peer hears
+	// that the caller has disconnected, and the wait goes on until the deadline. The context still ends a streamed reply.
+	ToEnd bool
+	// Unhurried lifts the deadline once a buffered reply has begun to arrive. Use it only with a trusted peer.
+	Unhurried bool
+	// Sent, if set, is called once the call has been written. It is not called if the call fails before that begins.
+	Sent func()
 }
 
-// CallToEnd is [Session.CallUntil] for a call that must not stop halfway. If ctx is done after
-// the call was sent, it tells the peer that the caller has disconnected, and keeps waiting for the
-// reply until the deadline. ctx still ends a streamed reply.
-func (s *Session) CallToEnd(ctx context.Context, deadline time.Time, t Type, head Appender, body []byte) (Reply, error) {
-	return s.roundTrip(ctx, patience{deadline: deadline, toEnd: true}, t, head, body)
-}
-
-// patience says how long a call waits for its reply.
-type patience struct {
-	deadline time.Time // zero for none
-	toEnd    bool      // the wait outlasts the call's context
-}
-
-func (s *Session) roundTrip(ctx context.Context, p patience, t Type, head Appender, body []byte) (Reply, error) {
+// CallWith is [Session.Call] with options.
+func (s *Session) CallWith(ctx context.Context, p CallOptions, t Type, head Appender, body []byte) (Reply, error) {
 	if err := ctx.Err(); err != nil {
 		return Reply{}, notStarted(err)
 	}
@@ -136,6 +135,9 @@ func (s *Session) roundTrip(ctx context.Context, p patience, t Type, head Append
 	s.inFlight.Add(1)
 	defer s.inFlight.Add(-1)
 	end, err := s.sendCall(ctx, p, Header{Type: t, ID: c.id}, head, body)
+	if p.Sent != nil {
+		p.Sent()
+	}
 	unsent := err != nil && (tooLarge(err) || !s.w.Sent(end))
 	if unsent && s.unregister(c) {
 		s.cfg.Pool.putCall(c)
@@ -153,14 +155,14 @@ func (s *Session) roundTrip(ctx context.Context, p patience, t Type, head Append
 	if c.err != nil {
 		// Do not recycle c: the reader may still be filling its body.
 		err := s.classify(c.err, end)
-		if cause := context.Cause(ctx); cause != nil && !p.toEnd {
+		if cause := context.Cause(ctx); cause != nil && !p.ToEnd {
 			err = fmt.Errorf("%w (%w)", cause, err)
 		}
 		return Reply{}, err
 	}
 	reply := c.reply
 	if c.stream != nil {
-		c.stream.watch(ctx, p.deadline)
+		c.stream.watch(ctx, p.Deadline)
 		return reply, nil
 	}
 	s.cfg.Pool.putCall(c)
@@ -168,18 +170,20 @@ func (s *Session) roundTrip(ctx context.Context, p patience, t Type, head Append
 }
 
 // wait returns nil when the call completes, or the reason for giving it up.
-func (s *Session) wait(ctx context.Context, c *call, p patience) error {
+func (s *Session) wait(ctx context.Context, c *call, p CallOptions) error {
 	defer c.stop()
-	expired := c.until(p.deadline)
+	expired := c.until(p.Deadline)
 	done := ctx.Done()
 	for {
 		select {
 		case <-c.woken:
 			return nil
 		case <-expired:
-			return context.DeadlineExceeded
+			if !p.Unhurried || !c.arriving.Load() {
+				return context.DeadlineExceeded
+			}
 		case <-done:
-			if !p.toEnd {
+			if !p.ToEnd {
 				return context.Cause(ctx)
 			}
 			done = nil
@@ -190,16 +194,16 @@ func (s *Session) wait(ctx context.Context, c *call, p patience) error {
 }
 
 // sendCall writes the call's frames. Only closing a bulk connection interrupts a large write to it.
-func (s *Session) sendCall(ctx context.Context, p patience, h Header, head Appender, body []byte) (uint64, error) {
+func (s *Session) sendCall(ctx context.Context, p CallOptions, h Header, head Appender, body []byte) (uint64, error) {
 	if !s.cfg.Bulk || len(body) < directBody {
 		return s.w.Message(h, head, body)
 	}
-	if p.toEnd {
+	if p.ToEnd {
 		ctx = context.WithoutCancel(ctx)
 	}
-	if !p.deadline.IsZero() {
+	if !p.Deadline.IsZero() {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, p.deadline)
+		ctx, cancel = context.WithDeadline(ctx, p.Deadline)
 		defer cancel()
 	}
 	stop := context.AfterFunc(ctx, func() { _ = s.Close() })
@@ -326,6 +330,7 @@ func (s *Session) readLongReply(h Header) error {
 	reply.body = s.cfg.Pool.Get(int(size))
 	reply.Body = reply.body.Bytes()
 	c.body = assembly{buf: reply.body}
+	c.arriving.Store(true)
 	c.reply = reply
 	return nil
 }

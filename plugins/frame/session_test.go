@@ -402,7 +402,7 @@ func TestDeadlineEndsTheWait(t *testing.T) {
 		}})
 		client := run(t, a, SessionConfig{})
 		for range 2 { // the second call reuses the timer
-			_, err := client.CallUntil(t.Context(), time.Now().Add(time.Second), InvokeCall, nil, nil)
+			_, err := client.CallWith(t.Context(), CallOptions{Deadline: time.Now().Add(time.Second)}, InvokeCall, nil, nil)
 			if _, ok := errors.AsType[*CanceledError](err); !ok || !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("got %v, want a cancelled call", err)
 			}
@@ -410,7 +410,7 @@ func TestDeadlineEndsTheWait(t *testing.T) {
 				t.Errorf("the handler's context ended with %v", err)
 			}
 		}
-		answer, err := client.CallUntil(t.Context(), time.Now().Add(time.Second), InvokeCall, nil, []byte("stream"))
+		answer, err := client.CallWith(t.Context(), CallOptions{Deadline: time.Now().Add(time.Second)}, InvokeCall, nil, []byte("stream"))
 		if err != nil {
 			t.Fatal(err)
 		}

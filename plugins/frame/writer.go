@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 )
@@ -27,8 +28,10 @@ const (
 	// smaller ones, a copy is cheaper than a vectored write.
 	directBody = 16 << 10
 	// stallTimeout fails a connection whose peer has stopped reading. It protects
-	// callers on connections that lack non-blocking writes, such as TLS.
-	stallTimeout = 10 * time.Second
+	// callers on connections that lack non-blocking writes, such as TLS. On a full link, TCP may pause for many seconds.
+	stallTimeout = time.Minute
+	// progressBytes is how much must leave within at least half of that time.
+	progressBytes = 64 << 10
 )
 
 // errEOF is an alias for io.EOF.
@@ -39,8 +42,7 @@ var errEOF = io.EOF
 // system call carries many frames.
 //
 // On a [Socket], callers do not block on a slow peer: a background goroutine writes the
-// data that does not fit. On other connections the flusher blocks for up to ten
-// seconds.
+// data that does not fit. On other connections the flusher blocks for as long as its bytes move.
 type Writer struct {
 	conn   net.Conn
 	socket *Socket // conn, if it supports non-blocking writes
@@ -281,26 +283,28 @@ func (w *Writer) write(b []byte) (int, error) {
 	if w.socket != nil {
 		return w.socket.TryWrite(b)
 	}
-	if err := w.extend(len(b)); err != nil {
-		return 0, err
-	}
-	return w.conn.Write(b)
+	return steadyWriter{w}.Write(b)
 }
 
-// extend renews the write deadline when it is about to expire; renewing on every write
-// would be too expensive. Large writes get extra time, assuming at least 64 KiB/s. Only
-// the flusher calls extend, so deadline needs no lock.
-func (w *Writer) extend(size int) error {
-	now := time.Now()
-	more := time.Duration(size>>16) * time.Second
-	if w.deadline.Sub(now) >= stallTimeout/2+more {
-		return nil
+// steadyWriter fails a write only if it stops moving. Only the flusher uses it, so the deadline needs no lock.
+type steadyWriter struct{ *Writer }
+
+// Write renews the deadline when it is about to expire; renewing it each time would be too expensive.
+func (w steadyWriter) Write(b []byte) (written int, _ error) {
+	for part := range slices.Chunk(b, progressBytes) {
+		if now := time.Now(); w.deadline.Sub(now) < stallTimeout/2 {
+			w.deadline = now.Add(stallTimeout)
+			if err := w.conn.SetWriteDeadline(w.deadline); err != nil {
+				return written, fmt.Errorf("set write deadline: %w", err)
+			}
+		}
+		n, err := w.conn.Write(part)
+		written += n
+		if err != nil {
+			return written, err
+		}
 	}
-	w.deadline = now.Add(stallTimeout + more)
-	if err := w.conn.SetWriteDeadline(w.deadline); err != nil {
-		return fmt.Errorf("set write deadline: %w", err)
-	}
-	return nil
+	return written, nil
 }
 
 func (w *Writer) writeAll(b []byte, files []sentFile) (n int, err error) {
@@ -355,13 +359,7 @@ func (w *Writer) messageDirect(h Header, head Appender, body []byte) (uint64, er
 	w.accepted += uint64(size)
 	end := w.accepted
 	w.mu.Unlock()
-	var n int64
-	if w.socket == nil {
-		err = w.extend(size)
-	}
-	if err == nil {
-		n, err = vector.WriteTo(w.target())
-	}
+	n, err := vector.WriteTo(w.target())
 	w.mu.Lock()
 	w.flushed += uint64(n)
 	if err != nil && w.err == nil {
@@ -384,7 +382,7 @@ func (w *Writer) target() io.Writer {
 	if w.socket != nil {
 		return w.socket.UnixConn
 	}
-	return w.conn
+	return steadyWriter{w}
 }
 
 // appendMessage appends the frames of one message. On error it returns b unchanged.

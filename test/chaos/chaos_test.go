@@ -33,13 +33,16 @@ const maxFaults = 2
 // A short run on three nodes is part of the regular tests.
 func TestIntegrationThreeNodesLoseNoEvent(t *testing.T) {
 	testenv.Slow(t)
-	runChaos(t, smallCluster(), 20*time.Second)
+	given := smallCluster()
+	given.link.mbit = floodedMbit
+	runChaos(t, given, 20*time.Second)
 }
 
 func TestSoakFiveNodesLoseNoEvent(t *testing.T) {
 	testenv.Slow(t)
 	given := smallCluster()
 	given.machines = 5
+	given.link.mbit = floodedMbit
 	runChaos(t, given, 4*time.Minute)
 }
 
@@ -68,6 +71,7 @@ func runChaos(t *testing.T, given conditions, usual time.Duration) {
 	j := c.journal
 	cl := c.client(c.nodes...)
 	c.deploy(cl, functions.path)
+	c.deployFlood(cl)
 	schedules, ledgers := c.schedules(cl), c.ledgers(cl)
 	money := newBank(c, functions.path+"-bank")
 	money.open(length)
@@ -89,6 +93,7 @@ func runChaos(t *testing.T, given conditions, usual time.Duration) {
 	}
 	workers.Go(func() { c.checkLinearizable(ctx) })
 	workers.Go(func() { tables.run(ctx) })
+	workers.Go(func() { c.flood(ctx) })
 	workers.Go(func() { c.recreateSources(ctx) })
 	locks := c.contend(ctx)
 	workers.Wait()

@@ -56,7 +56,7 @@ func newCluster(t *testing.T, given conditions) *cluster {
 	c.plain = &http.Client{Timeout: 20 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: maxWriters}}
 	t.Cleanup(c.plain.CloseIdleConnections)
 	c.voters, c.spoiledBlobs = 3, map[string]bool{}
-	if err := errors.Join(buildSkewable(c.bin), testenv.Build(c.bin, "test/chaos/subscriber", "test/fixtures/durable")); err != nil {
+	if err := errors.Join(buildSkewable(c.bin), testenv.Build(c.bin, "test/chaos/subscriber", "test/fixtures/durable", "plugins/examples/echo")); err != nil {
 		t.Fatal(err)
 	}
 	for i := range n {
@@ -166,16 +166,20 @@ func (c *cluster) eventsLeader() (*machine, error) {
 // client returns an admin's client for the given nodes.
 func (c *cluster) client(nodes ...*machine) *client.Client {
 	c.t.Helper()
+	cl, err := client.New(c.clientConfig(nodes...))
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	c.t.Cleanup(cl.Close)
+	return cl
+}
+
+func (c *cluster) clientConfig(nodes ...*machine) client.Config {
 	cfg := client.DefaultConfig()
 	cfg.Confirm = func(string) error { return nil } // as with --yes
 	cfg.Token = c.token
 	for _, m := range nodes {
 		cfg.Addresses = append(cfg.Addresses, m.api())
 	}
-	cl, err := client.New(cfg)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	c.t.Cleanup(cl.Close)
-	return cl
+	return cfg
 }

@@ -188,7 +188,7 @@ type step struct {
 // steps lists all steps. Those on shared nodes come last, so that the others have the machine alone.
 func (b *bench) steps() []step {
 	programs := slices.Concat(b.eachApp("spike", b.spike), b.eachApp("overload", b.overload), b.eachApp("cold", b.cold), b.eachApp("warm", b.warm))
-	return slices.Concat(b.latency(), b.handlers(), b.batchSteps(), paymentSteps(b), b.mapSteps(), b.modelSteps(), programs, []step{
+	return slices.Concat(b.latency(), b.handlers(), b.batchSteps(), paymentSteps(b), linkSteps(b), b.mapSteps(), b.modelSteps(), programs, []step{
 		b.paths(),
 		{name: "overhead lambda", nodes: 1, run: b.lambdaCost},
 		{name: "overhead idle", nodes: 3, run: b.idleCost},

@@ -213,6 +213,24 @@ func (l *Lab) FillBucket(dir, prefix string) {
 	})
 }
 
+// MapUntilAllRun repeats a map of small inputs until each of the hosts has run the function. Its calls should take a moment.
+func (l *Lab) MapUntilAllRun(function string, hosts []*Host) {
+	inputs := filepath.Join(l.dir, "small.jsonl")
+	l.check(os.WriteFile(inputs, []byte(strings.Repeat("1\n", 8*len(hosts))), 0o644))
+	ran := map[string]bool{}
+	l.await("each host has run "+function, func() error {
+		rows, err := l.Nodes[0].Map(function, inputs)
+		l.check(err)
+		for _, row := range rows {
+			ran[row.Node] = true
+		}
+		if len(ran) < len(hosts) {
+			return fmt.Errorf("only these have: %v", ran)
+		}
+		return nil
+	})
+}
+
 // Row is the outcome of one input of a map.
 type Row struct {
 	Status, Node, Error, Text string

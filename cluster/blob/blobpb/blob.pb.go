@@ -23,32 +23,30 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-type PutRequest struct {
+type CopyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The 32 bytes of the SHA-256.
 	Digest []byte `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
-	Size   int64  `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
-	Offset int64  `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
-	// At most 4 MiB.
-	Data          []byte `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`
+	// The ID of the node that has the blob.
+	From          string `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *PutRequest) Reset() {
-	*x = PutRequest{}
+func (x *CopyRequest) Reset() {
+	*x = CopyRequest{}
 	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[0]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *PutRequest) String() string {
+func (x *CopyRequest) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*PutRequest) ProtoMessage() {}
+func (*CopyRequest) ProtoMessage() {}
 
-func (x *PutRequest) ProtoReflect() protoreflect.Message {
+func (x *CopyRequest) ProtoReflect() protoreflect.Message {
 	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[0]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -60,61 +58,47 @@ func (x *PutRequest) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use PutRequest.ProtoReflect.Descriptor instead.
-func (*PutRequest) Descriptor() ([]byte, []int) {
+// Deprecated: Use CopyRequest.ProtoReflect.Descriptor instead.
+func (*CopyRequest) Descriptor() ([]byte, []int) {
 	return file_cluster_blob_blobpb_blob_proto_rawDescGZIP(), []int{0}
 }
 
-func (x *PutRequest) GetDigest() []byte {
+func (x *CopyRequest) GetDigest() []byte {
 	if x != nil {
 		return x.Digest
 	}
 	return nil
 }
 
-func (x *PutRequest) GetSize() int64 {
+func (x *CopyRequest) GetFrom() string {
 	if x != nil {
-		return x.Size
+		return x.From
 	}
-	return 0
+	return ""
 }
 
-func (x *PutRequest) GetOffset() int64 {
-	if x != nil {
-		return x.Offset
-	}
-	return 0
-}
-
-func (x *PutRequest) GetData() []byte {
-	if x != nil {
-		return x.Data
-	}
-	return nil
-}
-
-type PutReply struct {
+type CopyReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The offset of the next chunk.
-	Next          int64 `protobuf:"varint,1,opt,name=next,proto3" json:"next,omitempty"`
+	// How many bytes have arrived.
+	Arrived       int64 `protobuf:"varint,1,opt,name=arrived,proto3" json:"arrived,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *PutReply) Reset() {
-	*x = PutReply{}
+func (x *CopyReply) Reset() {
+	*x = CopyReply{}
 	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *PutReply) String() string {
+func (x *CopyReply) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*PutReply) ProtoMessage() {}
+func (*CopyReply) ProtoMessage() {}
 
-func (x *PutReply) ProtoReflect() protoreflect.Message {
+func (x *CopyReply) ProtoReflect() protoreflect.Message {
 	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -126,14 +110,111 @@ func (x *PutReply) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use PutReply.ProtoReflect.Descriptor instead.
-func (*PutReply) Descriptor() ([]byte, []int) {
+// Deprecated: Use CopyReply.ProtoReflect.Descriptor instead.
+func (*CopyReply) Descriptor() ([]byte, []int) {
 	return file_cluster_blob_blobpb_blob_proto_rawDescGZIP(), []int{1}
 }
 
-func (x *PutReply) GetNext() int64 {
+func (x *CopyReply) GetArrived() int64 {
 	if x != nil {
-		return x.Next
+		return x.Arrived
+	}
+	return 0
+}
+
+type FindRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Digest        []byte                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FindRequest) Reset() {
+	*x = FindRequest{}
+	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FindRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FindRequest) ProtoMessage() {}
+
+func (x *FindRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FindRequest.ProtoReflect.Descriptor instead.
+func (*FindRequest) Descriptor() ([]byte, []int) {
+	return file_cluster_blob_blobpb_blob_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *FindRequest) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+type FindReply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// 0 if the node lacks the blob, 1 while it looks for a source, 2 while it reads, and 3 if it has all of it.
+	State         int32 `protobuf:"varint,1,opt,name=state,proto3" json:"state,omitempty"`
+	Bytes         int64 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FindReply) Reset() {
+	*x = FindReply{}
+	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FindReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FindReply) ProtoMessage() {}
+
+func (x *FindReply) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FindReply.ProtoReflect.Descriptor instead.
+func (*FindReply) Descriptor() ([]byte, []int) {
+	return file_cluster_blob_blobpb_blob_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *FindReply) GetState() int32 {
+	if x != nil {
+		return x.State
+	}
+	return 0
+}
+
+func (x *FindReply) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
 	}
 	return 0
 }
@@ -148,7 +229,7 @@ type GetRequest struct {
 
 func (x *GetRequest) Reset() {
 	*x = GetRequest{}
-	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[2]
+	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -160,7 +241,7 @@ func (x *GetRequest) String() string {
 func (*GetRequest) ProtoMessage() {}
 
 func (x *GetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[2]
+	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -173,7 +254,7 @@ func (x *GetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRequest.ProtoReflect.Descriptor instead.
 func (*GetRequest) Descriptor() ([]byte, []int) {
-	return file_cluster_blob_blobpb_blob_proto_rawDescGZIP(), []int{2}
+	return file_cluster_blob_blobpb_blob_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *GetRequest) GetDigest() []byte {
@@ -201,7 +282,7 @@ type GetReply struct {
 
 func (x *GetReply) Reset() {
 	*x = GetReply{}
-	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[3]
+	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -213,7 +294,7 @@ func (x *GetReply) String() string {
 func (*GetReply) ProtoMessage() {}
 
 func (x *GetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[3]
+	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -226,7 +307,7 @@ func (x *GetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetReply.ProtoReflect.Descriptor instead.
 func (*GetReply) Descriptor() ([]byte, []int) {
-	return file_cluster_blob_blobpb_blob_proto_rawDescGZIP(), []int{3}
+	return file_cluster_blob_blobpb_blob_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *GetReply) GetData() []byte {
@@ -252,7 +333,7 @@ type HasRequest struct {
 
 func (x *HasRequest) Reset() {
 	*x = HasRequest{}
-	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[4]
+	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -264,7 +345,7 @@ func (x *HasRequest) String() string {
 func (*HasRequest) ProtoMessage() {}
 
 func (x *HasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[4]
+	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -277,7 +358,7 @@ func (x *HasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HasRequest.ProtoReflect.Descriptor instead.
 func (*HasRequest) Descriptor() ([]byte, []int) {
-	return file_cluster_blob_blobpb_blob_proto_rawDescGZIP(), []int{4}
+	return file_cluster_blob_blobpb_blob_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *HasRequest) GetDigests() [][]byte {
@@ -296,7 +377,7 @@ type HasReply struct {
 
 func (x *HasReply) Reset() {
 	*x = HasReply{}
-	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[5]
+	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -308,7 +389,7 @@ func (x *HasReply) String() string {
 func (*HasReply) ProtoMessage() {}
 
 func (x *HasReply) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[5]
+	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -321,7 +402,7 @@ func (x *HasReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HasReply.ProtoReflect.Descriptor instead.
 func (*HasReply) Descriptor() ([]byte, []int) {
-	return file_cluster_blob_blobpb_blob_proto_rawDescGZIP(), []int{5}
+	return file_cluster_blob_blobpb_blob_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *HasReply) GetHas() []bool {
@@ -341,7 +422,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[6]
+	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -353,7 +434,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[6]
+	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -366,7 +447,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_cluster_blob_blobpb_blob_proto_rawDescGZIP(), []int{6}
+	return file_cluster_blob_blobpb_blob_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListRequest) GetShard() int32 {
@@ -392,7 +473,7 @@ type ListReply struct {
 
 func (x *ListReply) Reset() {
 	*x = ListReply{}
-	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[7]
+	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -404,7 +485,7 @@ func (x *ListReply) String() string {
 func (*ListReply) ProtoMessage() {}
 
 func (x *ListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[7]
+	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -417,7 +498,7 @@ func (x *ListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReply.ProtoReflect.Descriptor instead.
 func (*ListReply) Descriptor() ([]byte, []int) {
-	return file_cluster_blob_blobpb_blob_proto_rawDescGZIP(), []int{7}
+	return file_cluster_blob_blobpb_blob_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListReply) GetDigests() []byte {
@@ -461,7 +542,7 @@ type FetchReply struct {
 
 func (x *FetchReply) Reset() {
 	*x = FetchReply{}
-	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[8]
+	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -473,7 +554,7 @@ func (x *FetchReply) String() string {
 func (*FetchReply) ProtoMessage() {}
 
 func (x *FetchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[8]
+	mi := &file_cluster_blob_blobpb_blob_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -486,7 +567,7 @@ func (x *FetchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchReply.ProtoReflect.Descriptor instead.
 func (*FetchReply) Descriptor() ([]byte, []int) {
-	return file_cluster_blob_blobpb_blob_proto_rawDescGZIP(), []int{8}
+	return file_cluster_blob_blobpb_blob_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *FetchReply) GetTried() int32 {
@@ -514,15 +595,17 @@ var File_cluster_blob_blobpb_blob_proto protoreflect.FileDescriptor
 
 const file_cluster_blob_blobpb_blob_proto_rawDesc = "" +
 	"\n" +
-	"\x1ecluster/blob/blobpb/blob.proto\x12\rcovey.blob.v1\"d\n" +
-	"\n" +
-	"PutRequest\x12\x16\n" +
+	"\x1ecluster/blob/blobpb/blob.proto\x12\rcovey.blob.v1\"9\n" +
+	"\vCopyRequest\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x12\n" +
-	"\x04size\x18\x02 \x01(\x03R\x04size\x12\x16\n" +
-	"\x06offset\x18\x03 \x01(\x03R\x06offset\x12\x12\n" +
-	"\x04data\x18\x04 \x01(\fR\x04data\"\x1e\n" +
-	"\bPutReply\x12\x12\n" +
-	"\x04next\x18\x01 \x01(\x03R\x04next\"B\n" +
+	"\x04from\x18\x02 \x01(\tR\x04from\"%\n" +
+	"\tCopyReply\x12\x18\n" +
+	"\aarrived\x18\x01 \x01(\x03R\aarrived\"%\n" +
+	"\vFindRequest\x12\x16\n" +
+	"\x06digest\x18\x01 \x01(\fR\x06digest\"7\n" +
+	"\tFindReply\x12\x14\n" +
+	"\x05state\x18\x01 \x01(\x05R\x05state\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\"B\n" +
 	"\n" +
 	"GetRequest\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x16\n" +
@@ -546,9 +629,10 @@ const file_cluster_blob_blobpb_blob_proto_rawDesc = "" +
 	"FetchReply\x12\x14\n" +
 	"\x05tried\x18\x01 \x01(\x05R\x05tried\x12\x16\n" +
 	"\x06copied\x18\x02 \x01(\x05R\x06copied\x12\x18\n" +
-	"\afailure\x18\x03 \x01(\tR\afailure2\xb7\x02\n" +
-	"\x05Blobs\x129\n" +
-	"\x03Put\x12\x19.covey.blob.v1.PutRequest\x1a\x17.covey.blob.v1.PutReply\x12;\n" +
+	"\afailure\x18\x03 \x01(\tR\afailure2\xfa\x02\n" +
+	"\x05Blobs\x12>\n" +
+	"\x04Copy\x12\x1a.covey.blob.v1.CopyRequest\x1a\x18.covey.blob.v1.CopyReply0\x01\x12<\n" +
+	"\x04Find\x12\x1a.covey.blob.v1.FindRequest\x1a\x18.covey.blob.v1.FindReply\x12;\n" +
 	"\x03Get\x12\x19.covey.blob.v1.GetRequest\x1a\x17.covey.blob.v1.GetReply0\x01\x129\n" +
 	"\x03Has\x12\x19.covey.blob.v1.HasRequest\x1a\x17.covey.blob.v1.HasReply\x12<\n" +
 	"\x04List\x12\x1a.covey.blob.v1.ListRequest\x1a\x18.covey.blob.v1.ListReply\x12=\n" +
@@ -566,34 +650,38 @@ func file_cluster_blob_blobpb_blob_proto_rawDescGZIP() []byte {
 	return file_cluster_blob_blobpb_blob_proto_rawDescData
 }
 
-var file_cluster_blob_blobpb_blob_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_cluster_blob_blobpb_blob_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_cluster_blob_blobpb_blob_proto_goTypes = []any{
-	(*PutRequest)(nil),  // 0: covey.blob.v1.PutRequest
-	(*PutReply)(nil),    // 1: covey.blob.v1.PutReply
-	(*GetRequest)(nil),  // 2: covey.blob.v1.GetRequest
-	(*GetReply)(nil),    // 3: covey.blob.v1.GetReply
-	(*HasRequest)(nil),  // 4: covey.blob.v1.HasRequest
-	(*HasReply)(nil),    // 5: covey.blob.v1.HasReply
-	(*ListRequest)(nil), // 6: covey.blob.v1.ListRequest
-	(*ListReply)(nil),   // 7: covey.blob.v1.ListReply
-	(*FetchReply)(nil),  // 8: covey.blob.v1.FetchReply
+	(*CopyRequest)(nil), // 0: covey.blob.v1.CopyRequest
+	(*CopyReply)(nil),   // 1: covey.blob.v1.CopyReply
+	(*FindRequest)(nil), // 2: covey.blob.v1.FindRequest
+	(*FindReply)(nil),   // 3: covey.blob.v1.FindReply
+	(*GetRequest)(nil),  // 4: covey.blob.v1.GetRequest
+	(*GetReply)(nil),    // 5: covey.blob.v1.GetReply
+	(*HasRequest)(nil),  // 6: covey.blob.v1.HasRequest
+	(*HasReply)(nil),    // 7: covey.blob.v1.HasReply
+	(*ListRequest)(nil), // 8: covey.blob.v1.ListRequest
+	(*ListReply)(nil),   // 9: covey.blob.v1.ListReply
+	(*FetchReply)(nil),  // 10: covey.blob.v1.FetchReply
 }
 var file_cluster_blob_blobpb_blob_proto_depIdxs = []int32{
-	0, // 0: covey.blob.v1.Blobs.Put:input_type -> covey.blob.v1.PutRequest
-	2, // 1: covey.blob.v1.Blobs.Get:input_type -> covey.blob.v1.GetRequest
-	4, // 2: covey.blob.v1.Blobs.Has:input_type -> covey.blob.v1.HasRequest
-	6, // 3: covey.blob.v1.Blobs.List:input_type -> covey.blob.v1.ListRequest
-	4, // 4: covey.blob.v1.Blobs.Fetch:input_type -> covey.blob.v1.HasRequest
-	1, // 5: covey.blob.v1.Blobs.Put:output_type -> covey.blob.v1.PutReply
-	3, // 6: covey.blob.v1.Blobs.Get:output_type -> covey.blob.v1.GetReply
-	5, // 7: covey.blob.v1.Blobs.Has:output_type -> covey.blob.v1.HasReply
-	7, // 8: covey.blob.v1.Blobs.List:output_type -> covey.blob.v1.ListReply
-	8, // 9: covey.blob.v1.Blobs.Fetch:output_type -> covey.blob.v1.FetchReply
-	5, // [5:10] is the sub-list for method output_type
-	0, // [0:5] is the sub-list for method input_type
-	0, // [0:0] is the sub-list for extension type_name
-	0, // [0:0] is the sub-list for extension extendee
-	0, // [0:0] is the sub-list for field type_name
+	0,  // 0: covey.blob.v1.Blobs.Copy:input_type -> covey.blob.v1.CopyRequest
+	2,  // 1: covey.blob.v1.Blobs.Find:input_type -> covey.blob.v1.FindRequest
+	4,  // 2: covey.blob.v1.Blobs.Get:input_type -> covey.blob.v1.GetRequest
+	6,  // 3: covey.blob.v1.Blobs.Has:input_type -> covey.blob.v1.HasRequest
+	8,  // 4: covey.blob.v1.Blobs.List:input_type -> covey.blob.v1.ListRequest
+	6,  // 5: covey.blob.v1.Blobs.Fetch:input_type -> covey.blob.v1.HasRequest
+	1,  // 6: covey.blob.v1.Blobs.Copy:output_type -> covey.blob.v1.CopyReply
+	3,  // 7: covey.blob.v1.Blobs.Find:output_type -> covey.blob.v1.FindReply
+	5,  // 8: covey.blob.v1.Blobs.Get:output_type -> covey.blob.v1.GetReply
+	7,  // 9: covey.blob.v1.Blobs.Has:output_type -> covey.blob.v1.HasReply
+	9,  // 10: covey.blob.v1.Blobs.List:output_type -> covey.blob.v1.ListReply
+	10, // 11: covey.blob.v1.Blobs.Fetch:output_type -> covey.blob.v1.FetchReply
+	6,  // [6:12] is the sub-list for method output_type
+	0,  // [0:6] is the sub-list for method input_type
+	0,  // [0:0] is the sub-list for extension type_name
+	0,  // [0:0] is the sub-list for extension extendee
+	0,  // [0:0] is the sub-list for field type_name
 }
 
 func init() { file_cluster_blob_blobpb_blob_proto_init() }
@@ -607,7 +695,7 @@ func file_cluster_blob_blobpb_blob_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_blob_blobpb_blob_proto_rawDesc), len(file_cluster_blob_blobpb_blob_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

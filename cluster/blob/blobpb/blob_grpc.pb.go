@@ -21,7 +21,8 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Blobs_Put_FullMethodName   = "/covey.blob.v1.Blobs/Put"
+	Blobs_Copy_FullMethodName  = "/covey.blob.v1.Blobs/Copy"
+	Blobs_Find_FullMethodName  = "/covey.blob.v1.Blobs/Find"
 	Blobs_Get_FullMethodName   = "/covey.blob.v1.Blobs/Get"
 	Blobs_Has_FullMethodName   = "/covey.blob.v1.Blobs/Has"
 	Blobs_List_FullMethodName  = "/covey.blob.v1.Blobs/List"
@@ -32,10 +33,12 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Blobs transfers blobs between nodes in chunks.
+// Blobs transfers blobs between nodes.
 type BlobsClient interface {
-	// Put stores one chunk. The blob is durable once next equals its size.
-	Put(ctx context.Context, in *PutRequest, opts ...grpc.CallOption) (*PutReply, error)
+	// Copy makes this node read a blob from another. The blob is durable once the call has succeeded.
+	Copy(ctx context.Context, in *CopyRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[CopyReply], error)
+	// Find reports how much of a blob this node has.
+	Find(ctx context.Context, in *FindRequest, opts ...grpc.CallOption) (*FindReply, error)
 	// Get reads a blob from an offset to its end, in at least one reply. It fails with NOT_FOUND if the blob is not here.
 	Get(ctx context.Context, in *GetRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[GetReply], error)
 	// Has reports for each digest, in order, whether it is stored here.
@@ -54,10 +57,29 @@ func NewBlobsClient(cc grpc.ClientConnInterface) BlobsClient {
 	return &blobsClient{cc}
 }
 
-func (c *blobsClient) Put(ctx context.Context, in *PutRequest, opts ...grpc.CallOption) (*PutReply, error) {
+func (c *blobsClient) Copy(ctx context.Context, in *CopyRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[CopyReply], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(PutReply)
-	err := c.cc.Invoke(ctx, Blobs_Put_FullMethodName, in, out, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Blobs_ServiceDesc.Streams[0], Blobs_Copy_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[CopyRequest, CopyReply]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Blobs_CopyClient = grpc.ServerStreamingClient[CopyReply]
+
+func (c *blobsClient) Find(ctx context.Context, in *FindRequest, opts ...grpc.CallOption) (*FindReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FindReply)
+	err := c.cc.Invoke(ctx, Blobs_Find_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -66,7 +88,7 @@ func (c *blobsClient) Put(ctx context.Context, in *PutRequest, opts ...grpc.Call
 
 func (c *blobsClient) Get(ctx context.Context, in *GetRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[GetReply], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Blobs_ServiceDesc.Streams[0], Blobs_Get_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Blobs_ServiceDesc.Streams[1], Blobs_Get_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -117,10 +139,12 @@ func (c *blobsClient) Fetch(ctx context.Context, in *HasRequest, opts ...grpc.Ca
 // All implementations must embed UnimplementedBlobsServer
 // for forward compatibility.
 //
-// Blobs transfers blobs between nodes in chunks.
+// Blobs transfers blobs between nodes.
 type BlobsServer interface {
-	// Put stores one chunk. The blob is durable once next equals its size.
-	Put(context.Context, *PutRequest) (*PutReply, error)
+	// Copy makes this node read a blob from another. The blob is durable once the call has succeeded.
+	Copy(*CopyRequest, grpc.ServerStreamingServer[CopyReply]) error
+	// Find reports how much of a blob this node has.
+	Find(context.Context, *FindRequest) (*FindReply, error)
 	// Get reads a blob from an offset to its end, in at least one reply. It fails with NOT_FOUND if the blob is not here.
 	Get(*GetRequest, grpc.ServerStreamingServer[GetReply]) error
 	// Has reports for each digest, in order, whether it is stored here.
@@ -139,8 +163,11 @@ type BlobsServer interface {
 // pointer dereference when methods are called.
 type UnimplementedBlobsServer struct{}
 
-func (UnimplementedBlobsServer) Put(context.Context, *PutRequest) (*PutReply, error) {
-	return nil, status.Error(codes.Unimplemented, "method Put not implemented")
+func (UnimplementedBlobsServer) Copy(*CopyRequest, grpc.ServerStreamingServer[CopyReply]) error {
+	return status.Error(codes.Unimplemented, "method Copy not implemented")
+}
+func (UnimplementedBlobsServer) Find(context.Context, *FindRequest) (*FindReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Find not implemented")
 }
 func (UnimplementedBlobsServer) Get(*GetRequest, grpc.ServerStreamingServer[GetReply]) error {
 	return status.Error(codes.Unimplemented, "method Get not implemented")
@@ -175,20 +202,31 @@ func RegisterBlobsServer(s grpc.ServiceRegistrar, srv BlobsServer) {
 	s.RegisterService(&Blobs_ServiceDesc, srv)
 }
 
-func _Blobs_Put_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(PutRequest)
+func _Blobs_Copy_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(CopyRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(BlobsServer).Copy(m, &grpc.GenericServerStream[CopyRequest, CopyReply]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Blobs_CopyServer = grpc.ServerStreamingServer[CopyReply]
+
+func _Blobs_Find_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FindRequest)
 	if err := dec(in); err != nil {
 		return nil, err
 	}
 	if interceptor == nil {
-		return srv.(BlobsServer).Put(ctx, in)
+		return srv.(BlobsServer).Find(ctx, in)
 	}
 	info := &grpc.UnaryServerInfo{
 		Server:     srv,
-		FullMethod: Blobs_Put_FullMethodName,
+		FullMethod: Blobs_Find_FullMethodName,
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(BlobsServer).Put(ctx, req.(*PutRequest))
+		return srv.(BlobsServer).Find(ctx, req.(*FindRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -266,8 +304,8 @@ var Blobs_ServiceDesc = grpc.ServiceDesc{
 	HandlerType: (*BlobsServer)(nil),
 	Methods: []grpc.MethodDesc{
 		{
-			MethodName: "Put",
-			Handler:    _Blobs_Put_Handler,
+			MethodName: "Find",
+			Handler:    _Blobs_Find_Handler,
 		},
 		{
 			MethodName: "Has",
@@ -283,6 +321,11 @@ var Blobs_ServiceDesc = grpc.ServiceDesc{
 		},
 	},
 	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "Copy",
+			Handler:       _Blobs_Copy_Handler,
+			ServerStreams: true,
+		},
 		{
 			StreamName:    "Get",
 			Handler:       _Blobs_Get_Handler,

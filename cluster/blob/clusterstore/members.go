@@ -51,6 +51,14 @@ func (s *Store) owners(d blob.Digest) []string {
 	return blob.Spread(blob.Rank(d, r.ids), func(node string) string { return r.zones[node] })
 }
 
+// nodes returns all members, also the ephemeral ones.
+func (s *Store) nodes() (ids []string) {
+	for _, m := range s.cluster.View().Members() {
+		ids = append(ids, string(m.ID))
+	}
+	return ids
+}
+
 func (s *Store) member(node string) (m blob.Member) {
 	if record := s.cluster.View().Member(state.NodeID(node)); record != nil {
 		m.Leaving = record.Leaving

@@ -21,7 +21,7 @@ import (
 
 // transport reaches the blob stores of other nodes over gRPC.
 type transport struct {
-	// bulk is for the chunks of blobs, and conn for all else.
+	// bulk is for the bytes of blobs, and conn for all else.
 	conn, bulk connector
 }
 
@@ -100,17 +100,32 @@ func (r *replyReader) Close() error {
 	return nil
 }
 
-// Put implements blob.Transport.
-func (t *transport) Put(ctx context.Context, node string, chunk blob.Chunk) (next int64, err error) {
-	c, err := t.bulk.client(ctx, node)
+// Copy implements blob.Transport.
+func (t *transport) Copy(ctx context.Context, node string, d blob.Digest, from string, progress func(arrived int64)) error {
+	c, err := t.conn.client(ctx, node)
 	if err != nil {
-		return 0, err
+		return err
 	}
-	reply, err := c.Put(ctx, &blobpb.PutRequest{Digest: chunk.Digest[:], Size: chunk.Size, Offset: chunk.Offset, Data: chunk.Data})
+	replies, err := c.Copy(ctx, &blobpb.CopyRequest{Digest: d[:], From: from})
+	for err == nil {
+		var reply *blobpb.CopyReply
+		if reply, err = replies.Recv(); err == nil {
+			progress(reply.GetArrived())
+		} else if errors.Is(err, io.EOF) {
+			return nil
+		}
+	}
+	return errorCodec().FromStatus(err)
+}
+
+// Find implements blob.Transport.
+func (t *transport) Find(ctx context.Context, node string, d blob.Digest) (blob.Holding, error) {
+	c, err := t.conn.client(ctx, node)
 	if err != nil {
-		return 0, errorCodec().FromStatus(err)
+		return blob.Holding{}, err
 	}
-	return reply.GetNext(), nil
+	reply, err := c.Find(ctx, &blobpb.FindRequest{Digest: d[:]})
+	return blob.Holding{State: blob.HoldingState(reply.GetState()), Bytes: reply.GetBytes()}, errorCodec().FromStatus(err)
 }
 
 // List implements blob.Transport.
@@ -182,7 +197,8 @@ func (s *server) Fetch(ctx context.Context, req *blobpb.HasRequest) (*blobpb.Fet
 }
 
 // messageBytes is how much of a blob travels in one message. Each counts as progress, also on a slow link that many share.
-const messageBytes = 128 << 10
+// With its fields, a message still fits gRPC's pooled buffers of 32 KiB.
+const messageBytes = 32<<10 - 32
 
 // Get implements blobpb.BlobsServer.
 func (s *server) Get(req *blobpb.GetRequest, replies blobpb.Blobs_GetServer) error {
@@ -197,8 +213,8 @@ func (s *server) Get(req *blobpb.GetRequest, replies blobpb.Blobs_GetServer) err
 	defer r.Close() // read-only
 	buf := make([]byte, min(size, messageBytes))
 	for left := size - req.GetOffset(); ; {
-		n, err := r.Read(buf)
-		if err != nil && !errors.Is(err, io.EOF) {
+		n, err := io.ReadFull(r, buf[:max(min(left, int64(len(buf))), 0)])
+		if err != nil {
 			return errorCodec().ToStatus(err)
 		}
 		left -= int64(n)
@@ -208,17 +224,25 @@ func (s *server) Get(req *blobpb.GetRequest, replies blobpb.Blobs_GetServer) err
 	}
 }
 
-// Put implements blobpb.BlobsServer.
-func (s *server) Put(ctx context.Context, req *blobpb.PutRequest) (*blobpb.PutReply, error) {
+// Copy implements blobpb.BlobsServer.
+func (s *server) Copy(req *blobpb.CopyRequest, replies blobpb.Blobs_CopyServer) error {
+	d, err := digestOf(req.GetDigest())
+	if err != nil {
+		return err
+	}
+	return errorCodec().ToStatus(s.store.ServeCopy(replies.Context(), d, req.GetFrom(), func(arrived int64) {
+		_ = replies.Send(&blobpb.CopyReply{Arrived: arrived}) // a failure ends the context
+	}))
+}
+
+// Find implements blobpb.BlobsServer.
+func (s *server) Find(_ context.Context, req *blobpb.FindRequest) (*blobpb.FindReply, error) {
 	d, err := digestOf(req.GetDigest())
 	if err != nil {
 		return nil, err
 	}
-	next, err := s.store.ServePut(ctx, blob.Chunk{Digest: d, Size: req.GetSize(), Offset: req.GetOffset(), Data: req.GetData()})
-	if err != nil {
-		return nil, errorCodec().ToStatus(err)
-	}
-	return &blobpb.PutReply{Next: next}, nil
+	has := s.store.ServeFind(d)
+	return &blobpb.FindReply{State: int32(has.State), Bytes: has.Bytes}, nil
 }
 
 func digestsOf(raws [][]byte) (_ []blob.Digest, err error) {
@@ -243,7 +267,7 @@ func errorCodec() rpcerr.Codec {
 		{Reason: "NOT_FOUND", Code: codes.NotFound, Err: blob.ErrNotFound},
 		{Reason: "NO_SPACE", Code: codes.ResourceExhausted, Err: blob.ErrNoSpace},
 		{Reason: "BUSY", Code: codes.Aborted, Err: blob.ErrBusy},
-		{Reason: "BAD_CHUNK", Code: codes.InvalidArgument, Err: blob.ErrBadChunk},
+		{Reason: "BAD_TRANSFER", Code: codes.InvalidArgument, Err: blob.ErrBadTransfer},
 		{Reason: "TOO_LARGE", Code: codes.OutOfRange, Err: errdefs.ErrTooLarge},
 		{Reason: "MISMATCH", Code: codes.DataLoss, Err: blob.ErrMismatch},
 		{Reason: "CLOSED", Code: codes.FailedPrecondition, Err: blob.ErrClosed},

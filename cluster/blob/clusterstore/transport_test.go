@@ -1,6 +1,7 @@
 package clusterstore
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -14,13 +15,14 @@ import (
 	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/cluster/blob/blobpb"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/internal/errdefs"
 )
 
-// connect returns a transport to an empty store.
-func connect(t *testing.T) *transport {
+// connect returns a transport to an empty store, which reads from source. That may be nil.
+func connect(t *testing.T, source *transport) (*transport, *blob.Store) {
 	t.Helper()
-	store, err := blob.Open(Config{DataDir: t.TempDir()}.offline())
+	cfg := Config{DataDir: t.TempDir()}.offline()
+	cfg.Transport = source
+	store, err := blob.Open(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,17 +41,21 @@ func connect(t *testing.T) *transport {
 	}
 	t.Cleanup(func() { _ = conn.Close() })
 	same := func(context.Context, state.NodeID) (*grpc.ClientConn, error) { return conn, nil }
-	return &transport{conn: same, bulk: same}
+	return &transport{conn: same, bulk: same}, store
 }
 
 func TestABlobCrossesTheTransport(t *testing.T) {
 	t.Parallel()
-	peer, ctx, data := connect(t), t.Context(), []byte("abcd")
-	d := blob.Sum(data)
-	for _, at := range []int64{0, 2} {
-		if next, err := peer.Put(ctx, "n", blob.Chunk{Digest: d, Size: 4, Offset: at, Data: data[at : at+2]}); next != at+2 {
-			t.Fatalf("put at %d: %d, %v", at, next, err)
-		}
+	writer, store := connect(t, nil)
+	peer, _ := connect(t, writer)
+	ctx, data := t.Context(), []byte("abcd")
+	d, _, err := store.Put(ctx, bytes.NewReader(data))
+	var arrived int64
+	if err := errors.Join(err, peer.Copy(ctx, "n", d, "writer", func(n int64) { arrived = n })); err != nil || arrived != 4 {
+		t.Fatalf("copy: %d bytes, %v", arrived, err)
+	}
+	if has, err := peer.Find(ctx, "n", d); has != (blob.Holding{State: blob.Complete, Bytes: 4}) {
+		t.Errorf("find: %v, %v", has, err)
 	}
 	if has, err := peer.Has(ctx, "n", []blob.Digest{{}, d}); !slices.Equal(has, []bool{false, true}) {
 		t.Errorf("has: %v, %v", has, err)
@@ -70,12 +76,16 @@ func TestABlobCrossesTheTransport(t *testing.T) {
 
 func TestErrorsKeepTheirIdentity(t *testing.T) {
 	t.Parallel()
-	peer := connect(t)
-	for want, size := range map[error]int64{blob.ErrBadChunk: 0, blob.ErrMismatch: 1, errdefs.ErrTooLarge: 1 << 62} {
-		if _, err := peer.Put(t.Context(), "n", blob.Chunk{Size: size, Data: []byte("x")}); !errors.Is(err, want) {
-			t.Errorf("got %v, want %v", err, want)
-		}
+	peer, store := connect(t, nil)
+	if _, _, err := peer.Get(t.Context(), "n", blob.Digest{}, -1); !errors.Is(err, blob.ErrBadTransfer) {
+		t.Errorf("get before the start: %v", err)
 	}
+	defer func() {
+		store.Close()
+		if err := peer.Copy(t.Context(), "n", blob.Digest{}, "writer", nil); !errors.Is(err, blob.ErrClosed) {
+			t.Errorf("copy to a closed store: %v", err)
+		}
+	}()
 	if _, _, err := peer.Get(t.Context(), "n", blob.Digest{}, 0); !errors.Is(err, blob.ErrNotFound) {
 		t.Errorf("get: %v", err)
 	}

@@ -646,6 +646,8 @@ type Header struct {
 	// The hex SHA-256 of each piece that a queued message references.
 	Pieces  []string `protobuf:"bytes,490,rep,name=pieces,proto3" json:"pieces,omitempty"`
 	Barrier bool     `protobuf:"varint,14,opt,name=barrier,proto3" json:"barrier,omitempty"`
+	// Its references to blobs count as transient.
+	Transient bool `protobuf:"varint,16,opt,name=transient,proto3" json:"transient,omitempty"`
 	// The remaining fields apply only to queued messages.
 	Attempt uint32 `protobuf:"varint,6,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// When the delay ends, on the replicated clock.
@@ -746,6 +748,13 @@ func (x *Header) GetPieces() []string {
 func (x *Header) GetBarrier() bool {
 	if x != nil {
 		return x.Barrier
+	}
+	return false
+}
+
+func (x *Header) GetTransient() bool {
+	if x != nil {
+		return x.Transient
 	}
 	return false
 }
@@ -865,10 +874,12 @@ type Item struct {
 	Item  *eventspb.Item         `protobuf:"bytes,1,opt,name=item,proto3" json:"item,omitempty"`
 	Blobs []string               `protobuf:"bytes,2,rep,name=blobs,proto3" json:"blobs,omitempty"`
 	// The size of the key, the value and the blobs.
-	Bytes         uint64          `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	Timer         *eventspb.Timer `protobuf:"bytes,4,opt,name=timer,proto3" json:"timer,omitempty"`
-	Owns          string          `protobuf:"bytes,5,opt,name=owns,proto3" json:"owns,omitempty"`
-	Auxiliary     bool            `protobuf:"varint,6,opt,name=auxiliary,proto3" json:"auxiliary,omitempty"`
+	Bytes     uint64          `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Timer     *eventspb.Timer `protobuf:"bytes,4,opt,name=timer,proto3" json:"timer,omitempty"`
+	Owns      string          `protobuf:"bytes,5,opt,name=owns,proto3" json:"owns,omitempty"`
+	Auxiliary bool            `protobuf:"varint,6,opt,name=auxiliary,proto3" json:"auxiliary,omitempty"`
+	// Its references to blobs count as transient.
+	Transient     bool `protobuf:"varint,7,opt,name=transient,proto3" json:"transient,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -941,6 +952,13 @@ func (x *Item) GetOwns() string {
 func (x *Item) GetAuxiliary() bool {
 	if x != nil {
 		return x.Auxiliary
+	}
+	return false
+}
+
+func (x *Item) GetTransient() bool {
+	if x != nil {
+		return x.Transient
 	}
 	return false
 }
@@ -1129,7 +1147,7 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\n" +
 	"blob_bytes\x18\a \x01(\x03R\tblobBytes\x12\x18\n" +
 	"\abarrier\x18\t \x01(\bR\abarrier\x12/\n" +
-	"\x06pieces\x18\xea\x03 \x03(\v2\x16.covey.events.v1.PieceR\x06pieces\"\x9a\x03\n" +
+	"\x06pieces\x18\xea\x03 \x03(\v2\x16.covey.events.v1.PieceR\x06pieces\"\xb8\x03\n" +
 	"\x06Header\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12(\n" +
@@ -1139,7 +1157,8 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\x12\x12\n" +
 	"\x04blob\x18\x05 \x01(\tR\x04blob\x12\x17\n" +
 	"\x06pieces\x18\xea\x03 \x03(\tR\x06pieces\x12\x18\n" +
-	"\abarrier\x18\x0e \x01(\bR\abarrier\x12\x18\n" +
+	"\abarrier\x18\x0e \x01(\bR\abarrier\x12\x1c\n" +
+	"\ttransient\x18\x10 \x01(\bR\ttransient\x12\x18\n" +
 	"\aattempt\x18\x06 \x01(\rR\aattempt\x12\x15\n" +
 	"\x06due_ms\x18\a \x01(\x03R\x05dueMs\x12\x16\n" +
 	"\x06reason\x18\t \x01(\tR\x06reason\x12\x16\n" +
@@ -1151,14 +1170,15 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\acrashes\x18\x0f \x01(\rR\acrashes\":\n" +
 	"\bRefCount\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x12\x18\n" +
-	"\atrimmed\x18\x02 \x01(\bR\atrimmed\"\xbd\x01\n" +
+	"\atrimmed\x18\x02 \x01(\bR\atrimmed\"\xdb\x01\n" +
 	"\x04Item\x12)\n" +
 	"\x04item\x18\x01 \x01(\v2\x15.covey.events.v1.ItemR\x04item\x12\x14\n" +
 	"\x05blobs\x18\x02 \x03(\tR\x05blobs\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12,\n" +
 	"\x05timer\x18\x04 \x01(\v2\x16.covey.events.v1.TimerR\x05timer\x12\x12\n" +
 	"\x04owns\x18\x05 \x01(\tR\x04owns\x12\x1c\n" +
-	"\tauxiliary\x18\x06 \x01(\bR\tauxiliary\"d\n" +
+	"\tauxiliary\x18\x06 \x01(\bR\tauxiliary\x12\x1c\n" +
+	"\ttransient\x18\a \x01(\bR\ttransient\"d\n" +
 	"\n" +
 	"DedupEntry\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x0e\n" +

@@ -15,7 +15,6 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/table"
 	"github.com/covey-dev/covey/events/table/typed"
-	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -169,7 +168,7 @@ func (s *Items) putItem(c *rest.Request) error {
 	if w.If, err = expectedItem(c); err != nil {
 		return err
 	}
-	value, err := budget.ReadAll(c.R.Context(), http.MaxBytesReader(c.W, c.R.Body, table.MaxValue))
+	value, err := rest.ReadAll(c.W, c.R, table.MaxValue)
 	if err != nil {
 		return rest.BodyError(err)
 	}

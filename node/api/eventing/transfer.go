@@ -19,7 +19,6 @@ import (
 	"github.com/covey-dev/covey/events/table/typed"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/errdefs"
-	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -126,8 +125,7 @@ func (s *Items) itemsToImport(c *rest.Request, source *clusterpb.Source) (puts [
 
 // readImport reads the body, and reserves the memory for its items.
 func readImport(c *rest.Request) ([]byte, error) {
-	rest.SetReadDeadline(c.W, time.Now().Add(importTimeout+httpserver.TransferTime(wire.MaxImportBytes)))
-	body, err := budget.ReadAll(c.R.Context(), http.MaxBytesReader(c.W, c.R.Body, wire.MaxImportBytes))
+	body, err := budget.ReadAll(c.R.Context(), http.MaxBytesReader(c.W, rest.Paced(c.W, c.R, importTimeout, wire.MaxImportBytes), wire.MaxImportBytes))
 	if err != nil {
 		return nil, rest.BodyError(err)
 	}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -152,6 +153,7 @@ func (c *conn) shareOf(r *http.Request) budget.Share {
 func (s *Server) serveBudgeted(w http.ResponseWriter, r *http.Request) {
 	c := r.Context().Value(connKey{}).(*conn)
 	c.requests.Add(1)
+	c.patient.Store(false)
 	defer func() {
 		c.head.set(nil)
 		c.active.Store(int64(time.Since(c.owner.start))) // net/http has yet to flush the response
@@ -177,7 +179,7 @@ func (s *Server) serveBudgeted(w http.ResponseWriter, r *http.Request) {
 	}
 	if r.ProtoMajor > 1 {
 		growStack(0)
-		w = &streamWriter{ResponseWriter: w, control: control, timeout: s.cfg.WriteTimeout}
+		w = &streamWriter{ResponseWriter: w, control: control, timeout: s.cfg.WriteTimeout, hold: hold}
 	}
 	s.handler.ServeHTTP(w, r.WithContext(ctx))
 	if hold.Refused() && r.ProtoMajor == 1 && r.Header.Get("Expect") == "" {
@@ -257,10 +259,25 @@ type streamWriter struct {
 	http.ResponseWriter
 	control *http.ResponseController
 	timeout time.Duration
+	hold    *budget.Hold
 }
 
-// Write sends p within the write timeout.
-func (w *streamWriter) Write(p []byte) (int, error) {
+// Write sends p within the write timeout. For a caller that has authenticated, that applies to each part.
+func (w *streamWriter) Write(p []byte) (written int, err error) {
+	if len(p) <= 4*MinRate || !w.hold.Trusted() {
+		return w.writeOnce(p)
+	}
+	for part := range slices.Chunk(p, 4*MinRate) {
+		n, err := w.writeOnce(part)
+		written += n
+		if err != nil {
+			return written, err
+		}
+	}
+	return written, nil
+}
+
+func (w *streamWriter) writeOnce(p []byte) (int, error) {
 	// Setting a deadline fails only on a closed stream, which the write reports.
 	_ = w.control.SetWriteDeadline(time.Now().Add(w.timeout + TransferTime(int64(len(p)))))
 	if length := w.Header()["Content-Length"]; len(length) == 1 && length[0] == strconv.Itoa(len(p)) {

@@ -103,6 +103,7 @@ func (c *fastConn) serve() error {
 		if c.tls != nil {
 			c.conn.header.reset(false)
 		}
+		c.conn.patient.Store(false)
 		_ = c.hold.Assign(c.req.share.Kind, c.req.share.Name) // an empty hold always fits
 		c.conn.head.set(c.req.head)
 		err = c.call(n)

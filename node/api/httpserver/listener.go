@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"os"
 	"sync/atomic"
 	"time"
 
@@ -109,6 +110,7 @@ type conn struct {
 	tls            bool       // set before the handshake
 	closed         atomic.Bool
 	known          atomic.Bool // a request on it has authenticated
+	patient        atomic.Bool // the latest has. A proxy's connection also carries those of strangers.
 	memory         int64       // guarded by owner.mu; 0 unless it is in the table
 	admitted       bool        // guarded by owner.mu; it is or was in the table
 	preface        int         // how much of http2Preface has arrived, or -1 after anything else
@@ -178,8 +180,20 @@ func (c *conn) startsHTTP2(p []byte) bool {
 
 // Write fails when the client does not read for the write timeout, which is
 // longer for a large p. The deadline is moved only when half of it has passed:
-// moving it each time would cost a warm call half a microsecond.
-func (c *conn) Write(p []byte) (int, error) {
+// moving it each time would cost a warm call half a microsecond. A client that has
+// authenticated may take any time, as long as it reads.
+func (c *conn) Write(p []byte) (written int, _ error) {
+	for {
+		n, err := c.writeOnce(p[written:])
+		written += n
+		ownDeadline := err != nil && errors.Is(err, os.ErrDeadlineExceeded) && c.deadline.Load() != 0
+		if !ownDeadline || n == 0 || !c.patient.Load() {
+			return written, err
+		}
+	}
+}
+
+func (c *conn) writeOnce(p []byte) (int, error) {
 	allowed := c.owner.limits.write + TransferTime(int64(len(p)))
 	now := time.Since(c.owner.start)
 	c.active.Store(int64(now))

@@ -174,6 +174,7 @@ func (l *listener) victimLocked(c *conn, candidates map[*conn]struct{}) *conn {
 
 // Trust implements budget.Truster. It lifts the limits on strangers from the connection.
 func (c *conn) Trust() {
+	c.patient.Store(true)
 	if c.known.Load() || c.known.Swap(true) {
 		return
 	}

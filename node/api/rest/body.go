@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/idleio"
 	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -18,7 +19,7 @@ import (
 type Bodies struct {
 	// Max is the size limit of a body, in bytes.
 	Max int64
-	// Timeout is how long a body may take to arrive, on top of [httpserver.TransferTime].
+	// Timeout is that of [Paced].
 	Timeout time.Duration
 
 	classes [maxClass - minClass + 1]sync.Pool // of *[]byte
@@ -98,8 +99,9 @@ func (b *Bodies) Read(w http.ResponseWriter, r *http.Request, small []byte) ([]b
 	case n > int64(len(small)) && !budget.From(r.Context()).Trusted():
 		return b.readGrowing(w, r, small, n)
 	}
+	from := io.Reader(r.Body)
 	if n > httpserver.MinRate {
-		SetReadDeadline(w, time.Now().Add(b.Timeout+httpserver.TransferTime(n)))
+		from = Paced(w, r, b.Timeout, n)
 	}
 	body := small[:min(n, int64(len(small)))]
 	if n > int64(len(small)) {
@@ -108,7 +110,7 @@ func (b *Bodies) Read(w http.ResponseWriter, r *http.Request, small []byte) ([]b
 		}
 		body = b.Get(n)
 	}
-	if _, err := io.ReadFull(r.Body, body); err != nil {
+	if _, err := io.ReadFull(from, body); err != nil {
 		b.Put(body)
 		return nil, BodyError(err)
 	}
@@ -118,7 +120,7 @@ func (b *Bodies) Read(w http.ResponseWriter, r *http.Request, small []byte) ([]b
 
 // readGrowing reads up to limit bytes, doubling the buffer as they arrive.
 func (b *Bodies) readGrowing(w http.ResponseWriter, r *http.Request, small []byte, limit int64) ([]byte, error) {
-	SetReadDeadline(w, time.Now().Add(b.Timeout+httpserver.TransferTime(limit)))
+	from := Paced(w, r, b.Timeout, limit)
 	body := small
 	filled := 0
 	for int64(filled) < limit {
@@ -133,7 +135,7 @@ func (b *Bodies) readGrowing(w http.ResponseWriter, r *http.Request, small []byt
 			b.Put(body)
 			body = larger
 		}
-		n, err := r.Body.Read(body[filled:])
+		n, err := from.Read(body[filled:])
 		filled += n
 		if errors.Is(err, io.EOF) {
 			break
@@ -149,6 +151,31 @@ func (b *Bodies) readGrowing(w http.ResponseWriter, r *http.Request, small []byt
 	}
 	SetReadDeadline(w, time.Time{})
 	return body[:filled], nil
+}
+
+// Paced returns a request's body of at most size bytes. For a caller that has authenticated, it fails only if it pauses
+// for timeout. For any other it must be complete within that and [httpserver.TransferTime]. The caller clears the deadline.
+func Paced(w http.ResponseWriter, r *http.Request, timeout time.Duration, size int64) io.ReadCloser {
+	if !budget.From(r.Context()).Trusted() {
+		SetReadDeadline(w, time.Now().Add(timeout+httpserver.TransferTime(size)))
+		return r.Body
+	}
+	return struct {
+		io.Reader
+		io.Closer
+	}{idleio.NewReader(w, r.Body, timeout), r.Body}
+}
+
+// bodyPause is how long a body for ReadAll may stand still.
+const bodyPause = 30 * time.Second
+
+// ReadAll reads a body of at most limit bytes within the request's budget. A large one may take any time if its caller has authenticated.
+func ReadAll(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, error) {
+	body := r.Body
+	if large := r.ContentLength > httpserver.MinRate || r.ContentLength < 0; large && budget.From(r.Context()).Trusted() {
+		body = Paced(w, r, bodyPause, limit)
+	}
+	return budget.ReadAll(r.Context(), http.MaxBytesReader(w, body, limit))
 }
 
 // BodyError classifies a read error as a timeout, a truncated body or a malformed one.

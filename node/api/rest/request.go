@@ -78,7 +78,7 @@ func WithBody[In any](handle func(*Request, In) error) func(*Request) error {
 
 // DecodeUpTo is [Request.Decode] with another size limit, in bytes.
 func (c *Request) DecodeUpTo(out any, limit int64) error {
-	raw, err := budget.ReadAll(c.R.Context(), http.MaxBytesReader(c.W, c.R.Body, limit))
+	raw, err := ReadAll(c.W, c.R, limit)
 	if err != nil {
 		return BodyError(err)
 	}

@@ -13,6 +13,8 @@ type DataStatus struct {
 	Copies int `json:"copies"`
 	// UnderReplicated counts the blobs with fewer on the nodes that respond.
 	UnderReplicated int `json:"under_replicated"`
+	// Transient counts the payloads and results of calls that need one copy fewer.
+	Transient int `json:"transient,omitempty"`
 	// Repaired counts the copies that the repair in progress has made.
 	Repaired int `json:"repaired"`
 	// Unavailable and Lost count the blobs with no copy. They are lost if no node is unreachable.
@@ -44,6 +46,8 @@ func (d *DataStatus) String() string {
 		return strings.Join(text, ", ")
 	case d.Copies == 1:
 		return text[0] + ", each with one copy"
+	case d.Transient > 0:
+		return fmt.Sprintf("%s, each with %d copies, or %d for the %d of calls", text[0], d.Copies, d.Copies-1, d.Transient)
 	}
 	return fmt.Sprintf("%s, each with %d copies", text[0], d.Copies)
 }

@@ -55,8 +55,8 @@ type Config struct {
 	// 2: one core's worth of encryption each.
 	Conns int
 
-	// Lanes is the number of dedicated connections per node for large bodies. Default
-	// 4. With too few, large bodies delay small calls.
+	// Lanes limits the calls per node that have a connection to themselves, because of their large
+	// bodies. Further ones fail with ErrBusy. Default 1024.
 	Lanes int
 
 	// LargeBody is the size in bytes from which a body uses a dedicated connection.
@@ -73,8 +73,8 @@ type Config struct {
 	// Further calls fail with ErrBusy. Default 4096.
 	InFlightMax int
 
-	// InboundMax limits inbound connections per node. Further ones are closed. Default
-	// 32.
+	// InboundMax limits inbound connections per node. Further ones are closed. The default
+	// is 32 more than Lanes.
 	InboundMax int
 
 	// ConnectTimeout bounds the dial and the handshake. Default 5 s.
@@ -83,7 +83,7 @@ type Config struct {
 	// PingEvery is the ping interval of each connection. Default 1 s.
 	PingEvery time.Duration
 
-	// PingTimeout is how long a ping may take before the link and its calls fail.
+	// PingTimeout is how long a node may send nothing after a ping before the link and its calls fail.
 	// Default 5 s. A low value makes a busy machine look dead.
 	PingTimeout time.Duration
 
@@ -99,11 +99,11 @@ func DefaultConfig() Config {
 	return Config{
 		Logger:         zerolog.Nop(),
 		Conns:          2,
-		Lanes:          4,
+		Lanes:          1024,
 		LargeBody:      32 << 10,
 		BodyMax:        8 << 20,
 		InFlightMax:    4096,
-		InboundMax:     32,
+		InboundMax:     1024 + 32,
 		ConnectTimeout: 5 * time.Second,
 		PingEvery:      time.Second,
 		PingTimeout:    5 * time.Second,

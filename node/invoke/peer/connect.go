@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"sync/atomic"
 	"time"
 
@@ -18,6 +19,9 @@ const (
 	versionLeast    = 1
 	versionGreatest = 1
 )
+
+// slowFactor is how many times its usual timeout one connection may take, while others show that the node is up.
+const slowFactor = 8
 
 // errIdle closes a connection that has been idle for too long.
 var errIdle = errors.New("connection was idle")
@@ -50,8 +54,28 @@ type conn struct {
 	draining atomic.Bool
 	// closing is set when an idle connection is closing and takes no more calls.
 	closing atomic.Bool
+	// late is set while a ping has waited for longer than Config.PingTimeout.
+	late    atomic.Bool
+	wire    *heardConn
 	greeted chan struct{}
 	ended   chan error // receives the session's error
+}
+
+// heardConn notes when bytes arrive.
+type heardConn struct {
+	net.Conn
+	peer  *peer
+	heard atomic.Int64 // on the link's clock
+}
+
+func (c *heardConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if n > 0 {
+		now := int64(c.peer.link.now())
+		c.heard.Store(now)
+		c.peer.heard.Store(now)
+	}
+	return n, err
 }
 
 // closed reports whether the session has ended, even if its goroutine has not noticed
@@ -73,8 +97,8 @@ func (p *peer) connect() (*conn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("dial: %w", err)
 	}
-	c := &conn{greeted: make(chan struct{}), ended: make(chan error, 1)}
-	c.Session = frame.NewSession(nc, frame.SessionConfig{
+	c := &conn{wire: &heardConn{Conn: nc, peer: p}, greeted: make(chan struct{}), ended: make(chan error, 1)}
+	c.Session = frame.NewSession(c.wire, frame.SessionConfig{
 		Control:     func(h frame.Header, payload []byte) error { return p.control(c, h, payload) },
 		Handler:     p.serve,
 		MaxIncoming: p.link.cfg.InFlightMax,
@@ -201,38 +225,35 @@ func (p *peer) beginClose(c *conn) bool {
 	return false
 }
 
-// ping checks that the peer responds on c.
+// ping checks that the peer responds on c. A late answer alone means a slow link. The node
+// counts as down only if nothing at all arrives from it, on any connection.
 func (p *peer) ping(c *conn) error {
-	ctx, cancel := context.WithTimeout(p.ctx, p.link.cfg.PingTimeout)
-	defer cancel()
-	answer, err := c.Call(ctx, frame.HostCallRequest, &frame.HostRequest{Op: opPing}, nil)
+	limit := p.link.cfg.PingTimeout
+	answered := make(chan struct{})
+	defer close(answered)
+	var silent atomic.Bool
+	defer time.AfterFunc(limit, func() { // ends with the ping
+		c.late.Store(true)
+		defer c.late.Store(false)
+		quiet := func(heard *atomic.Int64) time.Duration { return p.link.now() - time.Duration(heard.Load()) }
+		for quiet(&p.heard) < limit && quiet(&c.wire.heard) < slowFactor*limit {
+			select {
+			case <-answered:
+				return
+			case <-time.After(limit / 10):
+			}
+		}
+		silent.Store(true)
+		_ = c.Close()
+	}).Stop()
+	defer context.AfterFunc(p.ctx, func() { _ = c.Close() })() // a write may block
+	answer, err := c.Call(p.ctx, frame.HostCallRequest, &frame.HostRequest{Op: opPing}, nil)
+	answer.Release()
+	if silent.Load() {
+		return fmt.Errorf("ping: nothing has arrived for %v, so the node is down or cut off: %w", limit, context.DeadlineExceeded)
+	}
 	if err != nil {
 		return fmt.Errorf("ping: %w", err)
 	}
-	answer.Release()
 	return nil
-}
-
-// openLane opens a dedicated connection for large bodies. Earlier connections have
-// negotiated the version, so it does not wait for the peer's HELLO.
-func (p *peer) openLane(ctx context.Context) (*frame.Session, error) {
-	ctx, cancel := context.WithTimeout(ctx, p.link.cfg.ConnectTimeout)
-	defer cancel()
-	nc, err := p.link.cfg.Dial(ctx, p.id)
-	if err != nil {
-		return nil, fmt.Errorf("dial: %w", err)
-	}
-	s := frame.NewSession(nc, frame.SessionConfig{
-		Bulk: true, MaxBody: p.link.cfg.BodyMax, Pool: &p.link.pool,
-	})
-	stop := context.AfterFunc(ctx, func() { _ = nc.Close() })
-	err = s.Send(frame.Hello, p.link.greeting(), nil)
-	if !stop() && err == nil {
-		err = ctx.Err()
-	}
-	if err != nil {
-		_ = s.Close()
-		return nil, fmt.Errorf("handshake: %w", err)
-	}
-	return s, nil
 }

@@ -1,5 +1,5 @@
 // Package peer forwards invocations between nodes. Small calls are multiplexed over a
-// few long-lived mTLS connections, and large bodies use a pool of dedicated ones.
+// few long-lived mTLS connections, and each large one has a connection to itself.
 //
 // It guarantees the following:
 //
@@ -8,6 +8,7 @@
 //   - Every reply, including a refusal, carries the receiver's load.
 //   - Config.OnState reports when a link goes down or comes back. While it is down,
 //     calls fail immediately and the link keeps reconnecting.
+//   - A slow link fails no call before its deadline. Large bodies wait for their turn.
 //   - Canceling a context cancels the remote call. Deadlines are sent as durations, so
 //     clocks need not agree.
 //   - An exclusive call returns only once it has stopped on the other node, even if the link breaks.

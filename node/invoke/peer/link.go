@@ -27,6 +27,7 @@ type Link struct {
 	log     zerolog.Logger
 	metrics *metrics
 	pool    frame.Pool
+	created time.Time
 
 	draining atomic.Bool
 	tasks    sync.WaitGroup
@@ -45,6 +46,7 @@ func New(cfg Config) (*Link, error) {
 	}
 	l := &Link{
 		cfg:     cfg,
+		created: time.Now(),
 		log:     cfg.Logger.With().Str("component", "link").Logger(),
 		peers:   map[state.NodeID]*peer{},
 		inbound: map[*frame.Session]state.NodeID{},
@@ -73,6 +75,9 @@ func (l *Link) Run(ctx context.Context) error {
 	l.tasks.Wait()
 	return err
 }
+
+// now reads the link's monotonic clock.
+func (l *Link) now() time.Duration { return time.Since(l.created) }
 
 // close closes every connection and prevents new tasks.
 func (l *Link) close() {
@@ -195,7 +200,6 @@ func (l *Link) AwaitCallers(ctx context.Context) {
 	var asking sync.WaitGroup
 	for _, s := range l.inboundSessions() {
 		asking.Go(func() {
-			// A lane refuses the request, but the peer's other connections count its calls.
 			if answer, err := s.Call(ctx, frame.HostCallRequest, &frame.HostRequest{Op: opIdle}, nil); err == nil {
 				answer.Release()
 			}

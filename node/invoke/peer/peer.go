@@ -27,6 +27,12 @@ type peer struct {
 	lastCall   atomic.Int64 // Unix nanoseconds
 	lastUpload atomic.Uint64
 	uploads    sync.Map // id → *plugins.Upload that the peer may fetch
+	// heard is when the latest bytes arrived on any connection, on the link's clock.
+	heard atomic.Int64
+	// turns holds a value for each large body that is being sent.
+	turns         chan struct{}
+	optionalLanes atomic.Int64
+	talkative     talkative
 	// changed signals that a session started or stopped draining.
 	changed chan struct{}
 	// wake cuts a reconnect backoff short.
@@ -38,7 +44,10 @@ type peer struct {
 	// broken is the last connection error. It is nil while connected and before the
 	// first attempt.
 	broken error
-	lanes  *frame.BulkPool
+	// lanesCtx ends with the present pool of lanes.
+	lanes    *frame.BulkPool
+	lanesCtx context.Context
+	endLanes context.CancelFunc
 	// signal is closed, and replaced, when anything above or a slot changes.
 	signal chan struct{}
 
@@ -60,9 +69,11 @@ func newPeer(l *Link, id state.NodeID) *peer {
 	p := &peer{
 		link: l, id: id, slots: make([]atomic.Pointer[conn], l.cfg.Conns), proxied: proxiedCalls{apps: map[string]int{}},
 		changed: make(chan struct{}, 1), wake: make(chan struct{}, 1), signal: make(chan struct{}),
+		turns: make(chan struct{}, sendTurns),
 	}
 	p.ctx, p.stop = context.WithCancel(l.ctx)
 	p.lanes = p.newLanes()
+	p.lanesCtx, p.endLanes = context.WithCancel(p.ctx)
 	return p
 }
 
@@ -75,7 +86,7 @@ func (p *peer) close() {
 	lanes.Close()
 }
 
-// pick returns the connection with the fewest calls in flight, or nil.
+// pick returns the connection with the fewest calls in flight, or nil. It avoids one whose ping is late.
 func (p *peer) pick() *conn {
 	var best *conn
 	least := 0
@@ -84,7 +95,11 @@ func (p *peer) pick() *conn {
 		if c == nil || c.draining.Load() || c.closing.Load() || c.closed() {
 			continue
 		}
-		if n := c.InFlight(); best == nil || n < least {
+		n := c.InFlight()
+		if c.late.Load() {
+			n += p.link.cfg.InFlightMax
+		}
+		if best == nil || n < least {
 			best = c
 			least = n
 		}
@@ -289,19 +304,4 @@ func (p *peer) report() {
 	if p.link.cfg.OnState != nil {
 		p.link.cfg.OnState(p.id, now == stateUp)
 	}
-}
-
-func (p *peer) newLanes() *frame.BulkPool {
-	return frame.NewBulkPool(frame.BulkPoolConfig{Open: p.openLane, Max: p.link.cfg.Lanes})
-}
-
-// resetLanes closes all dedicated connections and fails their calls.
-func (p *peer) resetLanes() {
-	p.mu.Lock()
-	old := p.lanes
-	if p.ctx.Err() == nil {
-		p.lanes = p.newLanes()
-	}
-	p.mu.Unlock()
-	old.Close()
 }

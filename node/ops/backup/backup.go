@@ -285,11 +285,8 @@ func (b *Writer) writeEvents(ctx context.Context, out *tar.Writer, scratch *os.F
 		return nil
 	}
 	// Pin the current blobs first, which protects them while the copy is made.
-	for hex, err := range b.Events.Blobs(ctx) {
-		if err != nil {
-			return err
-		}
-		pin(blob.DigestPrefix+hex, false)
+	if err := b.Events.Blobs(ctx, func(hex string, _ bool) { pin(blob.DigestPrefix+hex, false) }); err != nil {
+		return err
 	}
 	fetch := func(w io.Writer) error { return b.Events.Backup(ctx, w) }
 	// Only the copy knows exactly what it references.

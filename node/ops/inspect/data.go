@@ -19,7 +19,7 @@ func (in *Inspector) census(ctx context.Context) (blob.Census, *wire.DataStatus)
 	if err != nil || c.Outdated {
 		return c, nil
 	}
-	s := &wire.DataStatus{Blobs: c.Blobs, Copies: c.Wanted, UnderReplicated: c.Short, Repaired: c.Copied, Unavailable: c.Unavailable, Lost: c.Lost}
+	s := &wire.DataStatus{Blobs: c.Blobs, Copies: c.Wanted, Transient: c.Transient, UnderReplicated: c.Short, Repaired: c.Copied, Unavailable: c.Unavailable, Lost: c.Lost}
 	if in.cluster.View().BlobStore() != nil {
 		s.Copies = 0
 	}

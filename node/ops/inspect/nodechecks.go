@@ -44,6 +44,7 @@ type nodeFacts struct {
 	slowDisk         bool
 	clockOffset      time.Duration
 	detours          []*state.Member
+	delayedVoters    []string
 	cutOffFrom       *state.Member // a leader
 	blobStore        *clusterstore.Status
 	sandbox          sandbox.Description
@@ -100,6 +101,9 @@ func checkNode(cfg *Config, f nodeFacts) checks {
 	c.pass("clock", offset)
 	for _, m := range f.detours {
 		c.add("links", wire.Warning, "reaches "+m.Name+" only through other nodes", checkNetwork)
+	}
+	for _, name := range f.delayedVoters {
+		c.add("links", wire.Warning, "its link to the voter "+name+" is full and has a long queue, which can cause elections", shortenQueue)
 	}
 	if f.cutOffFrom != nil {
 		c.add("links", wire.Critical, "cannot write, because it cannot connect to the leader "+f.cutOffFrom.Name, checkNetwork)

@@ -53,7 +53,9 @@ func run(t *testing.T, test func(*testing.T, *fixture, *Quotas)) {
 		cfg.Dir, cfg.Self, cfg.FS, cfg.Watermark, cfg.Transport = t.TempDir(), "a", f, 1<<30, struct{ blob.Transport }{}
 		cfg.Owners = func(blob.Digest) []string { return []string{"a"} }
 		cfg.Member = func(string) blob.Member { return blob.Member{Alive: true} }
-		cfg.Referenced = func(context.Context) (iter.Seq[blob.Digest], error) { return func(func(blob.Digest) bool) {}, nil }
+		cfg.Referenced = func(context.Context) (iter.Seq2[blob.Digest, bool], error) {
+			return func(func(blob.Digest, bool) bool) {}, nil
+		}
 		var err error
 		if f.blobs, err = blob.Open(cfg); err != nil {
 			t.Fatal(err)
