@@ -56,8 +56,15 @@ func (o *overlap) expect(work *events.Work) {
 	o.payload = size
 }
 
-// fetchLimit returns how many batches may fetch at once.
-func (o *overlap) fetchLimit() int { return max(int(fetchBytes/o.payload), 2) }
+// fetchLimit returns how many batches may fetch at once. Until a call has begun it is half as many, so that the
+// first begins sooner, and its result travels while the next payloads do.
+func (w *window) fetchLimit() int {
+	limit := max(int(fetchBytes/w.payload), 2)
+	if w.running == 0 && w.finishedAt.IsZero() {
+		return limit / 2
+	}
+	return limit
+}
 
 func (o *overlap) storingFull() bool { return o.stored > storingBytes && o.storing > 2 }
 

@@ -76,8 +76,12 @@ func TestFetchesAreBoundedInBytes(t *testing.T) {
 		fetches := b.storedCalls(t, 50, fetchBytes/4, time.Minute)
 		defer time.Sleep(time.Hour) // for the fetches
 		time.Sleep(30 * time.Second)
-		if held := b.held(asyncF); held != 4 || fetches.Load() != 4 {
-			t.Errorf("with room for all, the node holds %d events, and fetches %d", held, fetches.Load())
+		if held := b.held(asyncF); held != 2 || fetches.Load() != 2 {
+			t.Errorf("before its first call, the node holds %d events, and fetches %d", held, fetches.Load())
+		}
+		time.Sleep(time.Minute)
+		if held := b.held(asyncF); held != 4 || fetches.Load() != 2+4 {
+			t.Errorf("with room for all, the node holds %d events, and has begun %d fetches", held, fetches.Load())
 		}
 	})
 }
