@@ -73,6 +73,9 @@ func TestSingleAttemptFetchesNothingAhead(t *testing.T) {
 func TestFetchesAreBoundedInBytes(t *testing.T) {
 	run(t, func(t *testing.T, b *fixture) {
 		b.d.cfg.Budget = nil
+		var room atomic.Int32
+		room.Store(100)
+		b.limited(&room, 10*time.Second)
 		fetches := b.storedCalls(t, 50, fetchBytes/4, time.Minute)
 		defer time.Sleep(time.Hour) // for the fetches
 		time.Sleep(30 * time.Second)
