@@ -7,7 +7,7 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/grpcplugin"
 	"github.com/covey-dev/covey/plugins/grpcplugin/functionpb"
-	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 // ThroughSDK is the [Call] of the Go SDK.
@@ -17,7 +17,7 @@ func ThroughSDK(ctx context.Context, op, target string, attributes map[string]st
 	for name, value := range attributes {
 		request.Attributes = append(request.Attributes, frame.Attribute{Name: name, Value: value})
 	}
-	body, result, err := covey.HostCall(ctx, request, payload)
+	body, result, err := runtimesdk.HostCall(ctx, request, payload)
 	reply := map[string]string{"type": result.ContentType}
 	for _, a := range result.Attributes {
 		reply[a.Name] = a.Value

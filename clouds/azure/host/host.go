@@ -20,6 +20,7 @@ import (
 	"github.com/covey-dev/covey/plugins/runtime/command"
 	"github.com/covey-dev/covey/plugins/runtime/container"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 // LibraryDir is the folder of a package with the libraries that Azure provides to an app that lacks them.
@@ -32,7 +33,7 @@ const maxBody = 100 << 20
 type host struct {
 	// instance carries host calls until the instance exits.
 	instance context.Context
-	setup    *covey.Setup
+	setup    *runtimesdk.Setup
 	settings settings
 	log      *slog.Logger
 	listener net.Listener
@@ -54,7 +55,7 @@ var _ command.Front = (*host)(nil)
 func Main() { command.Serve(&host{log: slog.New(covey.LogHandler())}) }
 
 // Configure implements [command.Engine]. The function's handler names its language.
-func (h *host) Configure(ctx context.Context, setup *covey.Setup, _ container.Server) (err error) {
+func (h *host) Configure(ctx context.Context, setup *runtimesdk.Setup, _ container.Server) (err error) {
 	h.instance = ctx
 	h.setup = setup
 	if h.keys, err = parseKeys(setup.Env.Get(KeysVariable), setup.Env.Get(MasterKeyVariable)); err != nil {
@@ -76,7 +77,7 @@ func (h *host) Configure(ctx context.Context, setup *covey.Setup, _ container.Se
 func (h *host) Address() netip.AddrPort { return h.listener.Addr().(*net.TCPAddr).AddrPort() }
 
 // Ready implements [command.Engine]. It waits until the worker has loaded the app.
-func (h *host) Ready(context.Context, netip.AddrPort) (covey.RuntimeHandler, error) {
+func (h *host) Ready(context.Context, netip.AddrPort) (runtimesdk.Handler, error) {
 	folders, err := readFunctionFiles(h.setup.Code)
 	if err != nil {
 		return nil, covey.Errorf("BadPackage", "%v", err)

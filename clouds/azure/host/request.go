@@ -17,6 +17,7 @@ import (
 	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/internal/httptext"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 const (
@@ -32,7 +33,7 @@ const (
 func (h *host) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	// A handler goes on if its client disconnects, so its outputs must be stored too.
 	call := covey.Invocation{RequestID: r.Header.Get(requestIDHeader), Trace: r.Header.Get("Traceparent")}
-	ctx, cancel := context.WithTimeout(covey.WithInvocation(h.instance, call), h.setup.Timeout)
+	ctx, cancel := context.WithTimeout(runtimesdk.WithInvocation(h.instance, call), h.setup.Timeout)
 	defer cancel()
 	if r.Method == http.MethodOptions && r.URL.Path == probePath && call.RequestID == "" {
 		if !h.worker.healthy(ctx) {

@@ -10,11 +10,11 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 // hostOf returns a host whose worker passes each request for the anonymous /api/f to handle, and then answers it.
-func hostOf(t *testing.T, setup *covey.Setup, handle func(*httpData)) *host {
+func hostOf(t *testing.T, setup *runtimesdk.Setup, handle func(*httpData)) *host {
 	ours, theirs := net.Pipe()
 	t.Cleanup(func() { _ = theirs.Close() })
 	w := &worker{conn: ours, writing: make(chan struct{}, 1), waiting: map[uint64]chan *reply{}}
@@ -38,7 +38,7 @@ func hostOf(t *testing.T, setup *covey.Setup, handle func(*httpData)) *host {
 func TestAClientCannotSendWhatAzureVouchesFor(t *testing.T) {
 	t.Parallel()
 	var got string
-	h := hostOf(t, new(covey.Setup), func(d *httpData) { got = fmt.Sprint(d.Headers) })
+	h := hostOf(t, new(runtimesdk.Setup), func(d *httpData) { got = fmt.Sprint(d.Headers) })
 	r := httptest.NewRequest(http.MethodGet, "/api/f", nil)
 	for _, name := range []string{"X-ARR-ClientCert", "x_arr_clientcert", "X-MS-Client-Principal-Id", "X-MS-Token-AAD-Id-Token", "X-Own", authorizerHeader} {
 		r.Header.Set(name, "1")
@@ -51,7 +51,7 @@ func TestAClientCannotSendWhatAzureVouchesFor(t *testing.T) {
 
 func TestABodyThatWouldExhaustTheInstanceIsRefused(t *testing.T) {
 	t.Parallel()
-	h := hostOf(t, &covey.Setup{Memory: 32 << 20}, func(*httpData) {})
+	h := hostOf(t, &runtimesdk.Setup{Memory: 32 << 20}, func(*httpData) {})
 	for size, want := range map[int]int{1 << 20: http.StatusNoContent, 1<<20 + 1: http.StatusRequestEntityTooLarge} {
 		w := httptest.NewRecorder()
 		h.serve(t.Context(), w, httptest.NewRequest(http.MethodPost, "/api/f", bytes.NewReader(make([]byte, size))))

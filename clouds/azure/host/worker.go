@@ -16,6 +16,7 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 var (
@@ -83,7 +84,7 @@ type reply struct {
 }
 
 // prepareWorker writes the worker's program, and puts its command and its variables in setup.
-func prepareWorker(setup *covey.Setup) (*worker, error) {
+func prepareWorker(setup *runtimesdk.Setup) (*worker, error) {
 	w := &worker{python: setup.Handler == language.Python, writing: make(chan struct{}, 1), waiting: map[uint64]chan *reply{}, overdue: map[uint64]bool{}}
 	program, name, interpreter := nodeWorker, "worker.cjs", "node "+stdio.NodeHeapFlag(int64(setup.Memory))
 	defaults := map[string]string{"FUNCTIONS_WORKER_RUNTIME": "node", "NODE_PATH": filepath.Join(setup.Code, LibraryDir, "node_modules")}

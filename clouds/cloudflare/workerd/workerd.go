@@ -27,6 +27,7 @@ import (
 	"github.com/covey-dev/covey/plugins/runtime/command"
 	"github.com/covey-dev/covey/plugins/runtime/container"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 // Places in the bucket. Changing one loses the data of all functions.
@@ -73,7 +74,7 @@ type host struct {
 func Main() { command.Serve(new(host)) }
 
 // Configure implements [command.Engine].
-func (h *host) Configure(ctx context.Context, setup *covey.Setup, web container.Server) error {
+func (h *host) Configure(ctx context.Context, setup *runtimesdk.Setup, web container.Server) error {
 	h.deadline = time.Now().Add(web.StartTimeout)
 	h.code = setup.Code
 	text, err := os.ReadFile(filepath.Join(h.code, BundleFile))
@@ -132,7 +133,7 @@ func (h *host) StopWarning() string {
 }
 
 // describeVersion returns Cloudflare's metadata as JSON. Its IDs are UUIDs.
-func describeVersion(setup *covey.Setup, web container.Server) string {
+func describeVersion(setup *runtimesdk.Setup, web container.Server) string {
 	sum := sha256.Sum256(encode([]any{setup.App, setup.Function, setup.Version, web.Nonce}))
 	created := web.Created
 	if created.IsZero() { // the deploy is under way
@@ -146,7 +147,7 @@ func describeVersion(setup *covey.Setup, web container.Server) string {
 }
 
 // takeVariables removes the function's own variables from the engine's environment, where they could reconfigure it.
-func (h *host) takeVariables(setup *covey.Setup, web container.Server) {
+func (h *host) takeVariables(setup *runtimesdk.Setup, web container.Server) {
 	h.variables = map[string]string{}
 	for _, name := range web.Own {
 		h.variables[name] = setup.Env.Get(name)
@@ -160,7 +161,7 @@ func (h *host) takeVariables(setup *covey.Setup, web container.Server) {
 	}
 }
 
-func (h *host) joinCluster(ctx context.Context, setup *covey.Setup, web container.Server) error {
+func (h *host) joinCluster(ctx context.Context, setup *runtimesdk.Setup, web container.Server) error {
 	listen, advertise := setup.Env.Get(container.PeerListenVariable), setup.Env.Get(container.PeerAddressVariable)
 	if listen == "" {
 		return covey.Errorf("NoPeers", "a Worker with storage needs instances that reach each other, and this node's have no network of their own; "+
@@ -210,7 +211,7 @@ func clusterKey(ctx context.Context, bucket covey.Store) (string, error) {
 }
 
 // Ready implements [command.Engine].
-func (h *host) Ready(ctx context.Context, address netip.AddrPort) (covey.RuntimeHandler, error) {
+func (h *host) Ready(ctx context.Context, address netip.AddrPort) (runtimesdk.Handler, error) {
 	h.events = clientOf("unix", h.socket(eventsSocket))
 	h.web = clientOf("tcp", address.String())
 	if err := h.awaitLoaded(ctx); err != nil {

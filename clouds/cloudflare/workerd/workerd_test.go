@@ -8,7 +8,7 @@ import (
 
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/runtime/container"
-	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 func TestATextCannotLeaveItsQuotes(t *testing.T) {
@@ -19,7 +19,7 @@ func TestATextCannotLeaveItsQuotes(t *testing.T) {
 
 func TestAFunctionsVariablesDoNotConfigureTheEngine(t *testing.T) {
 	h := new(host)
-	setup := &covey.Setup{Env: []frame.Attribute{{Name: "PATH", Value: "/bin"}, {Name: "AWS_ACCESS_KEY_ID", Value: "own"}, {Name: "WORKERD_CLUSTER_KEY", Value: "own"}}}
+	setup := &runtimesdk.Setup{Env: []frame.Attribute{{Name: "PATH", Value: "/bin"}, {Name: "AWS_ACCESS_KEY_ID", Value: "own"}, {Name: "WORKERD_CLUSTER_KEY", Value: "own"}}}
 	h.takeVariables(setup, container.Server{Own: []string{"AWS_ACCESS_KEY_ID", "WORKERD_CLUSTER_KEY"}, Provided: map[string]string{"AWS_ACCESS_KEY_ID": "provided"}})
 	if got, want := fmt.Sprint(setup.Env, h.variables), "[{PATH /bin} {AWS_ACCESS_KEY_ID provided}] map[AWS_ACCESS_KEY_ID:own WORKERD_CLUSTER_KEY:own]"; got != want {
 		t.Errorf("got %s, want %s", got, want)

@@ -17,6 +17,7 @@ import (
 	"github.com/covey-dev/covey/plugins/runtime/loopback"
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 const (
@@ -128,7 +129,7 @@ func (a *api) call(r *http.Request) context.Context {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if c := a.calls[anyCall]; c != nil {
-		return covey.WithInvocation(c.ctx, covey.Invocation{RequestID: id, Trace: r.Header.Get("Traceparent")})
+		return runtimesdk.WithInvocation(c.ctx, covey.Invocation{RequestID: id, Trace: r.Header.Get("Traceparent")})
 	}
 	if id == "" && len(a.calls) == 1 {
 		for _, only := range a.calls {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/covey-dev/covey/internal/asserted"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 // owner is an Engine that owns data. When it is asked to stop, it passes that on to its siblings, and then finishes its calls.
@@ -15,7 +16,7 @@ type owner interface {
 }
 
 // withHandOver adds the call [asserted.HandOver] to the handler of an owner.
-func (s *server) withHandOver(handler covey.RuntimeHandler) covey.RuntimeHandler {
+func (s *server) withHandOver(handler runtimesdk.Handler) runtimesdk.Handler {
 	engine, owns := s.engine.(owner)
 	if !owns {
 		return handler

@@ -9,11 +9,11 @@ import (
 	"syscall"
 
 	"github.com/covey-dev/covey/plugins/runtime/container"
-	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 // servePeers serves container.PeerSocket until this process exits, and so also while the server starts and stops.
-func (s *server) servePeers(setup *covey.Setup) error {
+func (s *server) servePeers(setup *runtimesdk.Setup) error {
 	at, err := netip.ParseAddrPort(setup.Env.Get(container.PeerListenVariable))
 	if err != nil || !s.web.OwnNetwork {
 		return nil // the others connect directly, if at all

@@ -16,7 +16,7 @@ import (
 	"github.com/covey-dev/covey/internal/procnet"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/runtime/container"
-	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 const (
@@ -38,7 +38,7 @@ func frameworkPorts() []int { return append(usualPorts(), 5000, 7070, 4567, 9292
 
 // choosePort returns the function's $PORT, or else the port that its image most likely
 // serves HTTP on, or else an unused one. Call release once the server listens.
-func choosePort(setup *covey.Setup, image *container.Config) (_ string, release func(), _ error) {
+func choosePort(setup *runtimesdk.Setup, image *container.Config) (_ string, release func(), _ error) {
 	release = func() {}
 	if port := setup.Env.Get(envPort); port != "" {
 		_, err := strconv.ParseUint(port, 10, 16)
@@ -58,7 +58,7 @@ func choosePort(setup *covey.Setup, image *container.Config) (_ string, release 
 
 // setFrameworkPorts passes the port to Spring Boot and other frameworks that ignore $PORT.
 // A helper that read one of the variables would take the server's place, so a command that starts several programs gets none.
-func setFrameworkPorts(setup *covey.Setup, port string) {
+func setFrameworkPorts(setup *runtimesdk.Setup, port string) {
 	if regexp.MustCompile(`[^&>]&[^&>]|concurrently `).MatchString(setup.Handler) {
 		return
 	}
@@ -96,7 +96,7 @@ type portSearch struct {
 }
 
 // newPortSearch must be called before $PORT is added to setup and replaced in its handler.
-func newPortSearch(setup *covey.Setup, image *container.Config, port string, web container.Server) *portSearch {
+func newPortSearch(setup *runtimesdk.Setup, image *container.Config, port string, web container.Server) *portSearch {
 	number, _ := strconv.ParseUint(port, 10, 16) // choosePort has checked it
 	s := &portSearch{
 		port: uint16(number), image: image != nil, scans: web.OwnNetwork || image != nil, unlikelyDelay: max(web.StartTimeout/2, guessDelay),

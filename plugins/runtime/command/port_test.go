@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/plugins/runtime/container"
-	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -42,7 +42,7 @@ func TestOnlyAPublicPortThatSpeaksHTTPIsGuessed(t *testing.T) {
 		{name: "a database", server: database, bound: "0.0.0.0", waited: true},
 		{name: "HTTPS", server: secure, bound: "0.0.0.0", waited: true},
 	} {
-		setup, at := new(covey.Setup), netip.MustParseAddrPort(c.server.Listener.Addr().String())
+		setup, at := new(runtimesdk.Setup), netip.MustParseAddrPort(c.server.Listener.Addr().String())
 		setup.Handler = c.handler
 		search := newPortSearch(setup, nil, "8080", container.Server{OwnNetwork: true})
 		if search.open = []netip.AddrPort{netip.AddrPortFrom(netip.MustParseAddr(c.bound), at.Port())}; c.waited {
@@ -65,7 +65,7 @@ func TestServerIsFoundOnTheAddressThatItBinds(t *testing.T) {
 	}
 	defer l.Close()
 	_, port, _ := net.SplitHostPort(l.Addr().String())
-	search := newPortSearch(new(covey.Setup), nil, port, container.Server{OwnNetwork: true})
+	search := newPortSearch(new(runtimesdk.Setup), nil, port, container.Server{OwnNetwork: true})
 	search.scan()
 	// Another test may have the same port on 127.0.0.1.
 	if at, err := search.wanted(); err != nil || !strings.HasSuffix(at.String(), ":"+port) {
@@ -86,7 +86,7 @@ func TestServerThatBindsItsHostnameIsGuessed(t *testing.T) {
 	web.Start()
 	defer web.Close()
 	at := netip.MustParseAddrPort(l.Addr().String())
-	search := newPortSearch(new(covey.Setup), new(container.Config), "8080", container.Server{})
+	search := newPortSearch(new(runtimesdk.Setup), new(container.Config), "8080", container.Server{})
 	search.open, search.due[at] = []netip.AddrPort{at}, time.Now()
 	if got, _ := search.guess(); got != at {
 		t.Errorf("got %v, want %v", got, at)
@@ -163,7 +163,7 @@ func TestAHelperIsNotToldToTakeThePort(t *testing.T) {
 		{"sh -c 'uvicorn main:app & next start'", "UVICORN_PORT", ""},
 		{"sh -c 'java -jar api.jar & next start'", "SERVER_PORT", ""},
 	} {
-		setup := &covey.Setup{Handler: c.command}
+		setup := &runtimesdk.Setup{Handler: c.command}
 		if setFrameworkPorts(setup, "81"); setup.Env.Get(c.variable) != c.want {
 			t.Errorf("%s: got %v, want %s=%s", c.command, setup.Env, c.variable, c.want)
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/plugins/runtime/container"
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 // executable is a resolved handler.
@@ -36,7 +37,7 @@ func (e *executable) startError(err error) error {
 }
 
 // resolve returns the function's program and completes its environment. image may be nil.
-func resolve(setup *covey.Setup, image *container.Config) (*executable, error) {
+func resolve(setup *runtimesdk.Setup, image *container.Config) (*executable, error) {
 	if image != nil {
 		path, args, err := image.Enter(setup)
 		return &executable{path: path, args: args, dir: setup.Code, stop: image.Signal()}, err

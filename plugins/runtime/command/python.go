@@ -13,14 +13,14 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/plugins/frame"
-	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 //go:embed sitecustomize.py
 var siteCustomize string
 
 // usePackages lets a program find the modules and commands that were installed with it.
-func usePackages(setup *covey.Setup) error {
+func usePackages(setup *runtimesdk.Setup) error {
 	set := func(name, value string) {
 		setup.Env = slices.DeleteFunc(setup.Env, func(a frame.Attribute) bool { return a.Name == name })
 		setup.Env = append(setup.Env, frame.Attribute{Name: name, Value: strings.Trim(value, ":")})
@@ -70,7 +70,7 @@ func exists(path string) bool {
 }
 
 // usesPython reports whether the code has Python modules near its root.
-func usesPython(setup *covey.Setup) bool {
+func usesPython(setup *runtimesdk.Setup) bool {
 	return slices.ContainsFunc([]string{"*.py", "*/*.py", "src/*/*.py", "vendor/*.dist-info", "vendor/*/*.py"}, func(pattern string) bool {
 		found, _ := filepath.Glob(filepath.Join(setup.Code, pattern)) // the pattern is valid
 		return len(found) > 0
@@ -78,7 +78,7 @@ func usesPython(setup *covey.Setup) bool {
 }
 
 // compilePython fills the cache with the bytecode of the code's modules.
-func compilePython(ctx context.Context, setup *covey.Setup) error {
+func compilePython(ctx context.Context, setup *runtimesdk.Setup) error {
 	if !usesPython(setup) {
 		return nil
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/plugins/runtime/container"
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 // These repeat plugins.SocketDirKey and plugins.DialSocket. Importing that package would make
@@ -59,10 +60,10 @@ type server struct {
 type Engine interface {
 	// Configure puts the server's command in setup.Handler, where $PORT stands for its port. It may change
 	// the variables. ctx carries host calls until the instance exits.
-	Configure(ctx context.Context, setup *covey.Setup, web container.Server) error
+	Configure(ctx context.Context, setup *runtimesdk.Setup, web container.Server) error
 	// Ready is called once the server listens, and waits until it has loaded the function. It returns the handler
 	// of the calls that are no route's requests. If the server exits meanwhile, so does the instance.
-	Ready(ctx context.Context, address netip.AddrPort) (covey.RuntimeHandler, error)
+	Ready(ctx context.Context, address netip.AddrPort) (runtimesdk.Handler, error)
 }
 
 // stopWarner is an Engine that may lose work when it stops.
@@ -85,12 +86,12 @@ func ServerMain() { Serve(nil) }
 func Serve(engine Engine) {
 	adoptOrphans()
 	s := &server{host: host{api: startAPI()}, engine: engine, dead: make(chan struct{})}
-	covey.ServeRuntime(s.load, covey.OnShutdown(s.stop))
+	runtimesdk.Serve(s.load, covey.OnShutdown(s.stop))
 }
 
 // load starts the server and waits until it accepts requests. Without an engine it returns
 // no handler, because the node sends its calls to the server.
-func (s *server) load(ctx context.Context, setup *covey.Setup) (covey.RuntimeHandler, error) {
+func (s *server) load(ctx context.Context, setup *runtimesdk.Setup) (runtimesdk.Handler, error) {
 	if setup.Preparing {
 		return nil, compilePython(ctx, setup)
 	}
@@ -219,7 +220,7 @@ func needsShell(command string) bool {
 }
 
 // setServerEnv adds the variables that servers expect to the function's own.
-func setServerEnv(setup *covey.Setup, port string) {
+func setServerEnv(setup *runtimesdk.Setup, port string) {
 	for name, value := range map[string]string{
 		envPort:                        port,
 		"FUNCTIONS_CUSTOMHANDLER_PORT": port, // Azure Functions

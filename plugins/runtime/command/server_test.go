@@ -19,7 +19,7 @@ import (
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/runtime/container"
-	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 	"github.com/covey-dev/covey/test/loopback"
 	"github.com/covey-dev/covey/test/testenv"
 )
@@ -47,7 +47,7 @@ func TestJavaLearnsTheMemoryLimit(t *testing.T) {
 	t.Parallel()
 	const name = "JAVA_TOOL_OPTIONS"
 	for want, env := range map[string][]frame.Attribute{"-XX:MaxRAM=268435456 ": nil, "-Xmx1g": {{Name: name, Value: "-Xmx1g"}}} {
-		setup := new(covey.Setup)
+		setup := new(runtimesdk.Setup)
 		setup.Memory, setup.Env = 256<<20, env
 		setServerEnv(setup, "80")
 		if got := setup.Env.Get(name); !strings.HasPrefix(got, want) {

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 // A function without files has a line of shell as its command. The line runs in the call's output folder, beside its
@@ -20,13 +21,13 @@ const (
 )
 
 // isShellLine reports whether a function's command is a line of shell.
-func isShellLine(setup *covey.Setup) bool {
+func isShellLine(setup *runtimesdk.Setup) bool {
 	entries, err := os.ReadDir(setup.Code)
 	return err == nil && len(entries) == 0 && setup.Handler != ""
 }
 
 // parseLine returns the program for a line of shell. A syntax error thus fails the deploy.
-func parseLine(setup *covey.Setup) (*executable, error) {
+func parseLine(setup *runtimesdk.Setup) (*executable, error) {
 	if out, err := exec.Command(shellPath, "-n", "-c", setup.Handler).CombinedOutput(); err != nil {
 		return nil, covey.Errorf("BadHandler", "command %q: %s (%v)", setup.Handler, bytes.TrimSpace(out), err)
 	}

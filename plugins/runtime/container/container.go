@@ -22,6 +22,7 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 // Variable holds a Config, as JSON, in the SETUP of a function that is an image.
@@ -50,7 +51,7 @@ type Config struct {
 
 // From returns the configuration of the function's image and removes it from setup. It
 // returns nil if the function is not an image.
-func From(setup *covey.Setup) (*Config, error) {
+func From(setup *runtimesdk.Setup) (*Config, error) {
 	text := setup.Env.Get(Variable)
 	if text == "" {
 		return nil, nil
@@ -63,7 +64,7 @@ func From(setup *covey.Setup) (*Config, error) {
 // Enter makes this process the image's user, in its working directory, and returns the
 // program to start. A handler replaces Cmd. Enter sets setup.Code to the working directory,
 // and adds HOME unless the function has it.
-func (c *Config) Enter(setup *covey.Setup) (path string, args []string, err error) {
+func (c *Config) Enter(setup *runtimesdk.Setup) (path string, args []string, err error) {
 	if c.OwnEntrypoint != "" {
 		c.Cmd = nil
 		if c.Entrypoint, err = stdio.Words(c.OwnEntrypoint); err != nil {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/plugins/frame"
-	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 const serverVariable = "COVEY_SERVER"
@@ -47,7 +47,7 @@ func (s Server) Variable() frame.Attribute {
 }
 
 // ServerFrom returns the node's Server and removes it from setup.
-func ServerFrom(setup *covey.Setup) (s Server, err error) {
+func ServerFrom(setup *runtimesdk.Setup) (s Server, err error) {
 	text := "{}"
 	setup.Env = slices.DeleteFunc(setup.Env, func(a frame.Attribute) bool {
 		if a.Name == serverVariable {

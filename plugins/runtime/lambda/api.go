@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/plugins/frame"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 const (
@@ -144,7 +145,7 @@ func (h *host) serveResponse(c *conn, r *http.Request, id string) bool {
 	if streaming || mode == "" && wanted {
 		return h.serveStream(c, r, call)
 	}
-	limit := cmp.Or(covey.MaxOutput(call.ctx), defaultMaxOutput)
+	limit := cmp.Or(runtimesdk.MaxOutput(call.ctx), defaultMaxOutput)
 	body, err := readBody(r, limit)
 	switch {
 	case errors.Is(err, errTooLarge):

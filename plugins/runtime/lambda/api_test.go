@@ -18,7 +18,7 @@ import (
 	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
-	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 func TestACallerCannotPutAFencingTokenInTheClientContext(t *testing.T) {
@@ -50,7 +50,7 @@ func TestFencingTokenTravelsInTheClientContext(t *testing.T) {
 
 func TestEventCarriesLambdasHeaders(t *testing.T) {
 	t.Parallel()
-	p := startAPIDriver(t, func(s *covey.Setup) { s.App = "shop" })
+	p := startAPIDriver(t, func(s *runtimesdk.Setup) { s.App = "shop" })
 	call := newCall("8476a536-e9f4-11e8-9739-2dfe598c3fcd", []byte(`{"a":1}`))
 	call.Trace = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 	call.Attributes = plugins.Attributes{{Name: "lambda-client-context", Value: "{\n \"custom\": {\"bird\": \"kākāpō \U0001F99C\"}\n}"}}
@@ -416,7 +416,7 @@ func TestNewPollReplacesStalePoll(t *testing.T) {
 
 func TestConcurrentPolls(t *testing.T) {
 	t.Parallel()
-	p := startAPIDriver(t, func(s *covey.Setup) { s.Concurrency = 3 })
+	p := startAPIDriver(t, func(s *runtimesdk.Setup) { s.Concurrency = 3 })
 	if p.env["AWS_LAMBDA_MAX_CONCURRENCY"] != "3" {
 		t.Errorf("the program's maximum concurrency is %q", p.env["AWS_LAMBDA_MAX_CONCURRENCY"])
 	}
@@ -456,7 +456,7 @@ func TestInitErrorReachesTheDeployer(t *testing.T) {
 func TestEnvironmentIsLambdas(t *testing.T) {
 	t.Parallel()
 	var code string
-	p := startAPIDriver(t, func(s *covey.Setup) {
+	p := startAPIDriver(t, func(s *runtimesdk.Setup) {
 		code = s.Code
 		s.Env = append(s.Env, frame.Attribute{Name: "NEST", Value: "twigs = moss"}, frame.Attribute{Name: "_HANDLER", Value: "cuckoo"},
 			frame.Attribute{Name: "AWS_REGION", Value: "eu-nest-1"})

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 const (
@@ -21,7 +21,7 @@ const (
 
 // findProgram returns the package's bootstrap, or else the Go program that the handler
 // names, as it does for the go1.x runtime. It returns "" if there is neither.
-func findProgram(s *covey.Setup) (string, error) {
+func findProgram(s *runtimesdk.Setup) (string, error) {
 	if path := findBootstrap(s.Code); path != "" {
 		return path, nil
 	}

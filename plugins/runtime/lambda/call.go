@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 // call is one invocation in flight.
@@ -158,5 +159,5 @@ func (h *host) complete(c *call, r result) {
 func (h *host) report(c *call) {
 	h.child.output.flush()
 	cpu, peak := h.child.usage()
-	covey.AddUsage(c.ctx, cpu, peak)
+	runtimesdk.AddUsage(c.ctx, cpu, peak)
 }

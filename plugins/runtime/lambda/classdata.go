@@ -17,7 +17,7 @@ import (
 	"syscall"
 	"time"
 
-	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 const (
@@ -29,7 +29,7 @@ const (
 
 // shareClasses returns the JVM's flags for a class path. They use an archive of the classes that the
 // handler's initialization loads (AppCDS), which it makes during preparation.
-func (p *program) shareClasses(s *covey.Setup, release int, classpath []string, main string) []string {
+func (p *program) shareClasses(s *runtimesdk.Setup, release int, classpath []string, main string) []string {
 	plain := []string{"-cp", strings.Join(classpath, ":")}
 	own := s.Env.Get("JAVA_TOOL_OPTIONS")
 	declined := regexp.MustCompile(`-Xshare|-XX:\S*(Archive|AOT)`).MatchString(own)
@@ -112,7 +112,7 @@ func packFolders(stem string, folders, jars []string) error {
 }
 
 // train runs the JVM until it asks for a call or reports an error, and has it write an archive.
-func (p *program) train(s *covey.Setup, archive string, args []string) error {
+func (p *program) train(s *runtimesdk.Setup, archive string, args []string) error {
 	api, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		return err

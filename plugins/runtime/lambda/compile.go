@@ -8,7 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 
-	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 // lateClients holds the clients that are written only when a package needs them.
@@ -32,7 +32,7 @@ func (p *program) unpack(pattern string) ([]string, error) {
 // compiled returns a directory that has the file product, which compiler makes from the
 // client's sources. Preparation leaves it in the cache; an instance that starts without
 // the cache compiles its own.
-func (p *program) compiled(s *covey.Setup, product, sources string, compiler func(out string) ([]string, error)) (string, error) {
+func (p *program) compiled(s *runtimesdk.Setup, product, sources string, compiler func(out string) ([]string, error)) (string, error) {
 	out := p.scratch
 	switch {
 	case s.Preparing:

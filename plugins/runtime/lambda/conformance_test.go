@@ -9,7 +9,7 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/plugintest"
 	"github.com/covey-dev/covey/plugins/runtime/lambda"
-	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -29,7 +29,7 @@ var beyondLambda = []plugintest.Capability{
 }
 
 // host is the runtime's process for a package.
-func host(t testing.TB, setup *covey.Setup) plugintest.Process {
+func host(t testing.TB, setup *runtimesdk.Setup) plugintest.Process {
 	t.Helper()
 	self, err := os.Executable()
 	if err != nil {
@@ -43,7 +43,7 @@ func host(t testing.TB, setup *covey.Setup) plugintest.Process {
 }
 
 // target runs the suite's programs on the runtime.
-func target(t *testing.T, setup *covey.Setup, lacks ...plugintest.Capability) plugintest.Target {
+func target(t *testing.T, setup *runtimesdk.Setup, lacks ...plugintest.Capability) plugintest.Target {
 	t.Helper()
 	out := plugintest.ProcessTarget(host(t, setup))
 	out.Lacks = append(append(out.Lacks, beyondLambda...), lacks...)
@@ -75,14 +75,14 @@ func build(t testing.TB, pkg string) string {
 func TestGoConforms(t *testing.T) {
 	t.Parallel()
 	code := build(t, "github.com/covey-dev/covey/test/fixtures/lambda-conformance")
-	plugintest.Run(t, target(t, &covey.Setup{Code: code}))
+	plugintest.Run(t, target(t, &runtimesdk.Setup{Code: code}))
 }
 
 func TestIntegrationPythonConforms(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, "python3")
-	setup := &covey.Setup{Code: dir(t, "python"), Handler: "lambda_function.lambda_handler"}
+	setup := &runtimesdk.Setup{Code: dir(t, "python"), Handler: "lambda_function.lambda_handler"}
 	// AWS's Python runtime does not stream either.
 	plugintest.Run(t, target(t, setup, plugintest.DistinguishesHandledErrors, plugintest.Streams))
 }
@@ -91,7 +91,7 @@ func TestIntegrationNodeConforms(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	testenv.Program(t, "node")
-	setup := &covey.Setup{
+	setup := &runtimesdk.Setup{
 		Code: dir(t, "node"), Handler: "index.handler",
 		Env: frame.Attributes{{Name: "AWS_EXECUTION_ENV", Value: "AWS_Lambda_nodejs20.x"}},
 	}

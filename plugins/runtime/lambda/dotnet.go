@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 const (
@@ -21,7 +21,7 @@ const (
 
 // dotnet configures p to run a class library (ASSEMBLY::TYPE::METHOD) with our client, or
 // an executable (ASSEMBLY), which contains AWS's.
-func (p *program) dotnet(s *covey.Setup) error {
+func (p *program) dotnet(s *runtimesdk.Setup) error {
 	name, method, library := strings.Cut(p.handler, "::")
 	name = assemblyName(s.Code, strings.TrimSuffix(strings.TrimSpace(name), ".dll"))
 	assembly := filepath.Join(s.Code, name)

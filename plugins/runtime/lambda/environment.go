@@ -18,7 +18,7 @@ import (
 	"github.com/covey-dev/covey/internal/arn"
 	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/plugins/frame"
-	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 const defaultRegion = arn.Region
@@ -38,7 +38,7 @@ func (i *identity) prepare() {
 }
 
 // setFunction sets the remaining fields.
-func (i *identity) setFunction(s *covey.Setup) {
+func (i *identity) setFunction(s *runtimesdk.Setup) {
 	i.began = time.Now()
 	i.version = strconv.FormatUint(s.Version, 10)
 	i.timeout = s.Timeout
@@ -125,7 +125,7 @@ func (v variables) list() []string {
 
 // environment builds the program's environment. The function's variables override
 // Lambda's defaults but not its reserved variables.
-func (i *identity) environment(s *covey.Setup, p *program, api *server) []string {
+func (i *identity) environment(s *runtimesdk.Setup, p *program, api *server) []string {
 	v := variables{
 		"AWS_REGION": defaultRegion, "TZ": ":UTC", "LANG": "C.UTF-8", "AWS_XRAY_CONTEXT_MISSING": "LOG_ERROR",
 		// JSON lines preserve the level and request id. See logs.go.

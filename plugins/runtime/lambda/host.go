@@ -11,7 +11,7 @@ import (
 	"sync"
 
 	pythonruntime "github.com/covey-dev/covey/plugins/runtime/python"
-	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 	"github.com/covey-dev/covey/plugins/sdk/node"
 	pythonsdk "github.com/covey-dev/covey/plugins/sdk/python"
 )
@@ -23,7 +23,7 @@ func Main() {
 		fmt.Fprintln(os.Stderr, "lambda:", err)
 		os.Exit(1)
 	}
-	covey.ServeRuntime(h.load)
+	runtimesdk.Serve(h.load)
 }
 
 // host manages one instance's program and its calls in flight.
@@ -35,7 +35,7 @@ type host struct {
 	plane   int    // a copy of the data plane's descriptor, for handOver; -1 if there is none
 
 	// Set by load before the program starts.
-	setup    *covey.Setup
+	setup    *runtimesdk.Setup
 	identity identity
 
 	mu      sync.Mutex
@@ -86,7 +86,7 @@ func writeClients() (string, error) {
 }
 
 // load starts the function's program and waits for its first poll.
-func (h *host) load(_ context.Context, setup *covey.Setup) (covey.RuntimeHandler, error) {
+func (h *host) load(_ context.Context, setup *runtimesdk.Setup) (runtimesdk.Handler, error) {
 	program, err := choose(setup, h.clients)
 	switch {
 	case err != nil && setup.Preparing:

@@ -19,7 +19,7 @@ import (
 
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
-	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -130,8 +130,8 @@ func (b *prewarmed) try(call *plugins.Call) ([]byte, error) {
 	return bytes.Clone(reply.Body), nil
 }
 
-func setupOf(code, handler string, env ...string) *covey.Setup {
-	s := &covey.Setup{
+func setupOf(code, handler string, env ...string) *runtimesdk.Setup {
+	s := &runtimesdk.Setup{
 		App: "default", Function: "f", Version: 1, Code: code, Handler: handler,
 		Timeout: time.Minute, Concurrency: 1, Memory: 256 << 20,
 	}
@@ -179,7 +179,7 @@ exec sleep 60
 `
 
 // startAPIDriver starts an apiDriver. Its requests may block until the test times out.
-func startAPIDriver(t *testing.T, change func(*covey.Setup), env ...string) *apiDriver {
+func startAPIDriver(t *testing.T, change func(*runtimesdk.Setup), env ...string) *apiDriver {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "apiDriver")
 	setup := setupOf(write(t, map[string]string{"bootstrap": idleScript}), "", "PUPPET="+file)

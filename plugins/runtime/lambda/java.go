@@ -15,7 +15,7 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/plugins/frame"
-	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 const (
@@ -29,7 +29,7 @@ const (
 
 // java configures p to run AWS's client if the package, a layer or the cluster has it,
 // and ours otherwise.
-func (p *program) java(s *covey.Setup) error {
+func (p *program) java(s *runtimesdk.Setup) error {
 	classpath := append([]string{s.Code}, glob(s.Code, "lib/*.jar")...)
 	roots := layers(s.Code)
 	if dir := s.Env.Get(frame.EnvProvidedDir); dir != "" {
@@ -78,7 +78,7 @@ func (p *program) java(s *covey.Setup) error {
 
 // javaOptions returns the JVM's flags, which favour a fast start. Flags override
 // JAVA_TOOL_OPTIONS, so it omits those that the function sets there.
-func javaOptions(s *covey.Setup, release int) []string {
+func javaOptions(s *runtimesdk.Setup, release int) []string {
 	flags := []string{"-XX:-UsePerfData", "--add-opens=java.base/java.util=ALL-UNNAMED"}
 	own := s.Env.Get("JAVA_TOOL_OPTIONS")
 	if release >= 24 { // It warns about every native library otherwise.

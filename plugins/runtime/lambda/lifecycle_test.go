@@ -13,12 +13,12 @@ import (
 	"testing"
 
 	"github.com/covey-dev/covey/plugins"
-	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
 // startWith starts an instance of a package.
-func startWith(t testing.TB, setup *covey.Setup) *prewarmed {
+func startWith(t testing.TB, setup *runtimesdk.Setup) *prewarmed {
 	t.Helper()
 	b := startPrewarmed(t)
 	if err := b.conn.Setup(setup); err != nil {
@@ -28,14 +28,14 @@ func startWith(t testing.TB, setup *covey.Setup) *prewarmed {
 }
 
 // pythonSetup is a package of one Python file.
-func pythonSetup(t testing.TB, source string, env ...string) *covey.Setup {
+func pythonSetup(t testing.TB, source string, env ...string) *runtimesdk.Setup {
 	t.Helper()
 	testenv.Program(t, "python3")
 	return setupOf(write(t, map[string]string{"app.py": source}), "app.handler", env...)
 }
 
 // nodeSetup is a package of one JavaScript file.
-func nodeSetup(t testing.TB, name, source string, env ...string) *covey.Setup {
+func nodeSetup(t testing.TB, name, source string, env ...string) *runtimesdk.Setup {
 	t.Helper()
 	testenv.Program(t, "node")
 	return setupOf(write(t, map[string]string{name: source}), "app.handler", env...)
@@ -103,7 +103,7 @@ func TestIntegrationTextFormatIsLeftAlone(t *testing.T) {
 	t.Parallel()
 	python := pythonSetup(t, "import logging\ndef handler(event, context):\n    logging.getLogger().warning('careful')\n", "AWS_LAMBDA_LOG_FORMAT=Text")
 	node := nodeSetup(t, "app.js", "exports.handler = async () => { console.warn('careful'); };", "AWS_LAMBDA_LOG_FORMAT=Text")
-	for name, setup := range map[string]*covey.Setup{"python": python, "node": node} {
+	for name, setup := range map[string]*runtimesdk.Setup{"python": python, "node": node} {
 		b := startWith(t, setup)
 		b.invoke(t, "a", nil)
 		if got := messages(b.lines("")); !regexp.MustCompile(`(?m)^(\[WARNING\]\t\S+Z\ta|\S+Z\ta\tWARN)\tcareful$`).MatchString(got) {
@@ -204,7 +204,7 @@ func TestIntegrationInitErrorsOfOurClients(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	cases := map[string]struct {
-		setup         *covey.Setup
+		setup         *runtimesdk.Setup
 		typ, in, deep string
 	}{
 		"python import":  {pythonSetup(t, "import no_such_bird\n"), "Runtime.ImportModuleError", "no_such_bird", "app.py"},

@@ -10,12 +10,12 @@ import (
 
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
-	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
 // prepare prepares a package and returns its cache.
-func prepare(t *testing.T, setup *covey.Setup) string {
+func prepare(t *testing.T, setup *runtimesdk.Setup) string {
 	t.Helper()
 	s := *setup
 	s.Preparing, s.Cache = true, t.TempDir()

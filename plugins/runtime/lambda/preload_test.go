@@ -16,11 +16,11 @@ import (
 
 	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/plugins"
-	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
-func preloaded(s *covey.Setup) *covey.Setup {
+func preloaded(s *runtimesdk.Setup) *runtimesdk.Setup {
 	s.Concurrency, s.Preload = 8, true
 	return s
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/covey-dev/covey/plugins/runtime/container"
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 const (
@@ -63,7 +64,7 @@ type program struct {
 
 // choose selects the program from the declared runtime, or else from the package's
 // files.
-func choose(s *covey.Setup, clients string) (*program, error) {
+func choose(s *runtimesdk.Setup, clients string) (*program, error) {
 	if image, err := container.From(s); err != nil {
 		return nil, err
 	} else if image != nil {
@@ -102,7 +103,7 @@ func choose(s *covey.Setup, clients string) (*program, error) {
 
 // imageProgram returns the program of a container image, which brings its own client. As on
 // Lambda, the first word of its command is the handler.
-func imageProgram(s *covey.Setup, image *container.Config) (_ *program, err error) {
+func imageProgram(s *runtimesdk.Setup, image *container.Config) (_ *program, err error) {
 	p := &program{family: provided, image: true}
 	if p.path, p.args, err = image.Enter(s); len(image.Cmd) > 0 {
 		p.handler = image.Cmd[0]
@@ -116,7 +117,7 @@ func invalidPackage(format string, args ...any) error {
 }
 
 // familyOf detects the package's runtime family.
-func familyOf(s *covey.Setup, declared string) (family, error) {
+func familyOf(s *runtimesdk.Setup, declared string) (family, error) {
 	for _, f := range []family{provided, python, nodejs, java} {
 		if strings.HasPrefix(declared, string(f)) {
 			return f, nil
@@ -197,7 +198,7 @@ func findBootstrap(code string) string {
 }
 
 // bootstrap configures p to run the package's bootstrap.
-func (p *program) bootstrap(s *covey.Setup) error {
+func (p *program) bootstrap(s *runtimesdk.Setup) error {
 	p.execution = "" // Lambda leaves it unset for custom runtimes.
 	source, err := findProgram(s)
 	if err != nil {
@@ -215,7 +216,7 @@ func (p *program) bootstrap(s *covey.Setup) error {
 }
 
 // executable configures p to run a program of the package.
-func (p *program) executable(s *covey.Setup, source string) error {
+func (p *program) executable(s *runtimesdk.Setup, source string) error {
 	p.path = source
 	p.args = []string{source}
 	if unix.Access(source, unix.X_OK) == nil || s.Preparing {
@@ -242,7 +243,7 @@ func interpreter(names ...string) (string, error) {
 	return "", invalidPackage("this node has no %s, which the package needs: install it under /usr, or see `covey runtime install --help`", names[len(names)-1])
 }
 
-func (p *program) python(s *covey.Setup) error {
+func (p *program) python(s *runtimesdk.Setup) error {
 	path, err := interpreter(p.execution, "python3")
 	if err != nil {
 		return err
@@ -271,7 +272,7 @@ func pythonVersion(path string) string {
 	return "python3"
 }
 
-func (p *program) node(s *covey.Setup) error {
+func (p *program) node(s *runtimesdk.Setup) error {
 	path, err := interpreter("node", "nodejs")
 	if err != nil {
 		return err
@@ -285,7 +286,7 @@ func (p *program) node(s *covey.Setup) error {
 	return nil
 }
 
-func (p *program) ruby(s *covey.Setup) error {
+func (p *program) ruby(s *runtimesdk.Setup) error {
 	path, err := interpreter(p.execution, "ruby")
 	if err != nil {
 		return err
@@ -305,7 +306,7 @@ const (
 )
 
 // prepare fills the cache with artifacts that depend only on the package.
-func prepare(s *covey.Setup, p *program, clients string) error {
+func prepare(s *runtimesdk.Setup, p *program, clients string) error {
 	switch p.family {
 	case provided:
 		if unix.Access(p.path, unix.X_OK) == nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/covey-dev/covey/plugins/frame"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -67,7 +68,7 @@ func TestFamilyIsDeclaredOrGuessed(t *testing.T) {
 		{name: "handler of nothing", handler: "app.handler", files: []string{"other.py"}, wrong: `"app.handler"`},
 	}
 	for _, c := range cases {
-		got, err := familyOf(&covey.Setup{Code: files(t, c.files...), Handler: c.handler}, c.declared)
+		got, err := familyOf(&runtimesdk.Setup{Code: files(t, c.files...), Handler: c.handler}, c.declared)
 		if c.wrong == "" && (err != nil || got != c.want) {
 			t.Errorf("%s: got %q, %v, want %q", c.name, got, err, c.want)
 		}
@@ -90,7 +91,7 @@ func TestGoLibraryMustHaveTheRuntimeAPI(t *testing.T) {
 func TestRuntimeIsReadFromEitherVariable(t *testing.T) {
 	t.Parallel()
 	for _, e := range []frame.Attribute{{Name: envExecution, Value: "provided.al2"}, {Name: envExecution, Value: "AWS_Lambda_provided.al2"}} {
-		_, err := choose(&covey.Setup{Code: t.TempDir(), Env: frame.Attributes{e}}, t.TempDir())
+		_, err := choose(&runtimesdk.Setup{Code: t.TempDir(), Env: frame.Attributes{e}}, t.TempDir())
 		if err == nil || !strings.Contains(err.Error(), "no program named bootstrap") {
 			t.Errorf("%s: got %v", e.Name, err)
 		}
@@ -103,7 +104,7 @@ func TestIntegrationTheClustersJavaClientIsUsed(t *testing.T) {
 	testenv.Program(t, "/usr/bin/java")
 	const jar = "java/lib/aws-lambda-java-core-1.2.3.jar"
 	provided := files(t, jar, "java/lib/aws-lambda-java-runtime-interface-client-2.6.0.jar")
-	p, err := choose(&covey.Setup{
+	p, err := choose(&runtimesdk.Setup{
 		Code: files(t, "lib/app.jar"), Handler: "example.Handler", Memory: 512 << 20, Env: frame.Attributes{{Name: frame.EnvProvidedDir, Value: provided}},
 	}, t.TempDir())
 	if err != nil {

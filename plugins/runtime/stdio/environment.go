@@ -12,6 +12,7 @@ import (
 	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/plugins/frame"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 // Environment returns a copy of base plus the variables that describe a call. The first
@@ -86,7 +87,7 @@ func variable(name string) string {
 
 // Base returns the environment shared by all calls: own without the platform's
 // variables, overridden by the function's. It omits those that carry the [Options].
-func Base(own []string, s *covey.Setup) []string {
+func Base(own []string, s *runtimesdk.Setup) []string {
 	var env []string
 	for _, v := range own {
 		name, _, _ := strings.Cut(v, "=")

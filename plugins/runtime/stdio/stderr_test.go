@@ -12,6 +12,7 @@ import (
 
 	"github.com/covey-dev/covey/plugins/frame"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 // logged returns the decoded log lines.
@@ -127,7 +128,7 @@ func TestErrorsCanBePropagated(t *testing.T) {
 
 func TestEnvironmentDescribesTheCall(t *testing.T) {
 	t.Parallel()
-	base := Base([]string{"PATH=/bin", "COVEY_PLUGIN=1", "PLUGIN_X=1", "HOME=/old"}, &covey.Setup{
+	base := Base([]string{"PATH=/bin", "COVEY_PLUGIN=1", "PLUGIN_X=1", "HOME=/old"}, &runtimesdk.Setup{
 		Env: frame.Attributes{{Name: "HOME", Value: "/new"}, {Name: EnvInitRun, Value: "1"}, {Name: "EMPTY"}},
 	})
 	if want := []string{"PATH=/bin", "HOME=/new", "EMPTY="}; !slices.Equal(base, want) {

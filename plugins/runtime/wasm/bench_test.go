@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/plugins"
-	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 // hashCode is the directory of the hash example, a small module.
@@ -127,7 +127,7 @@ func BenchmarkWarm(b *testing.B) {
 // BenchmarkHash hashes a megabyte in the module.
 func BenchmarkHash(b *testing.B) {
 	event := bytes.Repeat([]byte("0123456789abcdef"), 1<<16)
-	handler, err := newHost(b).load(b.Context(), &covey.Setup{Code: hashCode})
+	handler, err := newHost(b).load(b.Context(), &runtimesdk.Setup{Code: hashCode})
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -146,7 +146,7 @@ func BenchmarkCall(b *testing.B) {
 			if c.code == "" {
 				c.code = conformance(b)
 			}
-			handler, err := newHost(b).load(context.Background(), &covey.Setup{Code: c.code})
+			handler, err := newHost(b).load(context.Background(), &runtimesdk.Setup{Code: c.code})
 			if err != nil {
 				b.Fatal(err)
 			}

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 // preparedCopy copies a testdata module to a new directory and prepares it.
@@ -67,7 +67,7 @@ func TestServingUsesTheCache(t *testing.T) {
 	code, cache := preparedCopy(t)
 	before := files(t, cache)
 	h := newHost(t)
-	handler, err := h.load(context.Background(), &covey.Setup{Code: code, Cache: cache})
+	handler, err := h.load(context.Background(), &runtimesdk.Setup{Code: code, Cache: cache})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,7 +112,7 @@ func TestServingNeedsNoUsableCache(t *testing.T) {
 				}
 			}
 		}
-		handler, err := newHost(t).load(context.Background(), &covey.Setup{Code: code, Cache: broken})
+		handler, err := newHost(t).load(context.Background(), &runtimesdk.Setup{Code: code, Cache: broken})
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 			continue

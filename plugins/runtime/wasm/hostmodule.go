@@ -14,6 +14,7 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 // hostModule is the import module of the host functions. See the package comment.
@@ -75,7 +76,7 @@ func exportHost(ctx context.Context, r wazero.Runtime) error {
 		}},
 		{"cancelled", 0, []api.ValueType{api.ValueTypeI32}, func(c *call, _ api.Module, stack []uint64) {
 			stack[0] = 0
-			if c.ctx.Err() != nil || covey.Disconnected(c.ctx) {
+			if c.ctx.Err() != nil || runtimesdk.Disconnected(c.ctx) {
 				stack[0] = 1
 			}
 		}},
@@ -128,7 +129,7 @@ func (c *call) ask(head, payload []byte) uint64 {
 		ctx, cancel = context.WithTimeout(ctx, time.Duration(q.TimeoutMS)*time.Millisecond)
 		defer cancel()
 	}
-	output, result, err := covey.HostCall(ctx, request, payload)
+	output, result, err := runtimesdk.HostCall(ctx, request, payload)
 	if err != nil {
 		return c.storeReply(nil, err)
 	}

@@ -15,13 +15,14 @@ import (
 
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 // host runs one function's module.
 type host struct {
 	engine *engine
 	log    *stdio.Log
-	setup  *covey.Setup
+	setup  *runtimesdk.Setup
 	module *module
 	config wazero.ModuleConfig // shared by all calls; has no environment
 	env    []string            // shared by all calls
@@ -45,11 +46,11 @@ func Main() {
 		// Not fatal: the first calls are just slower.
 		fmt.Fprintln(os.Stderr, "covey: warm up:", err)
 	}
-	covey.ServeRuntime(h.load)
+	runtimesdk.Serve(h.load)
 }
 
 // load binds the process to a function. During preparation it only fills the cache.
-func (h *host) load(ctx context.Context, s *covey.Setup) (covey.RuntimeHandler, error) {
+func (h *host) load(ctx context.Context, s *runtimesdk.Setup) (runtimesdk.Handler, error) {
 	path, args, err := find(s.Code, s.Handler)
 	if err != nil {
 		return nil, err
@@ -111,7 +112,7 @@ func (h *host) handle(ctx context.Context, payload []byte, w io.Writer) ([]byte,
 	}
 	c := &call{
 		host: h, ctx: ctx, env: stdio.Environment(h.env, i), input: payload, requestID: i.RequestID,
-		stderr: h.log.Stderr(i.RequestID), maxOutput: covey.MaxOutput(ctx),
+		stderr: h.log.Stderr(i.RequestID), maxOutput: runtimesdk.MaxOutput(ctx),
 	}
 	if h.setup.Env.Get(stdio.EnvStreamOutput) != "" {
 		c.stream = w

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
-	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 // envBeRuntime makes the test binary the runtime, or with the value "floor" one that does nothing.
@@ -20,7 +20,7 @@ func TestMain(m *testing.M) {
 	switch os.Getenv(envBeRuntime) {
 	case "":
 	case "floor":
-		covey.ServeRuntime(func(context.Context, *covey.Setup) (covey.RuntimeHandler, error) {
+		runtimesdk.Serve(func(context.Context, *runtimesdk.Setup) (runtimesdk.Handler, error) {
 			return func(context.Context, []byte, io.Writer) ([]byte, error) { return []byte("x"), nil }, nil
 		})
 	default:
@@ -83,7 +83,7 @@ func prepare(t testing.TB, code, cache string) {
 	if err := os.MkdirAll(cache, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := newHost(t).load(context.Background(), &covey.Setup{Code: code, Cache: cache, Preparing: true}); err != nil {
+	if _, err := newHost(t).load(context.Background(), &runtimesdk.Setup{Code: code, Cache: cache, Preparing: true}); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -13,19 +13,20 @@ import (
 
 	"github.com/covey-dev/covey/plugins/frame"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
 
 // probe loads one of the modules built from testdata/probe.c and returns its handler.
-func probe(t testing.TB, module string, change func(*covey.Setup)) (covey.RuntimeHandler, error) {
+func probe(t testing.TB, module string, change func(*runtimesdk.Setup)) (runtimesdk.Handler, error) {
 	t.Helper()
-	s := &covey.Setup{Code: "testdata", Handler: module, Concurrency: 1}
+	s := &runtimesdk.Setup{Code: "testdata", Handler: module, Concurrency: 1}
 	if change != nil {
 		change(s)
 	}
 	return newHost(t).load(context.Background(), s)
 }
 
-func mustProbe(t testing.TB, module string, change func(*covey.Setup)) covey.RuntimeHandler {
+func mustProbe(t testing.TB, module string, change func(*runtimesdk.Setup)) runtimesdk.Handler {
 	t.Helper()
 	handler, err := probe(t, module, change)
 	if err != nil {
@@ -35,7 +36,7 @@ func mustProbe(t testing.TB, module string, change func(*covey.Setup)) covey.Run
 }
 
 // do runs one call.
-func do(ctx context.Context, handler covey.RuntimeHandler, event string) (string, error) {
+func do(ctx context.Context, handler runtimesdk.Handler, event string) (string, error) {
 	out, err := handler(covey.NewContext(ctx, covey.Invocation{RequestID: "r", Attempt: 1}), []byte(event), nil)
 	return string(out), err
 }
@@ -44,7 +45,7 @@ func TestConcurrentCallsHaveSeparateEnvironments(t *testing.T) {
 	t.Parallel()
 	// With three variables, the slice has spare capacity.
 	env := frame.Attributes{{Name: "A", Value: "1"}, {Name: "B", Value: "2"}, {Name: "C", Value: "3"}}
-	handler, err := newHost(t).load(t.Context(), &covey.Setup{Code: conformance(t), Cache: prepared(t), Env: env, Concurrency: 4})
+	handler, err := newHost(t).load(t.Context(), &runtimesdk.Setup{Code: conformance(t), Cache: prepared(t), Env: env, Concurrency: 4})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -110,7 +111,7 @@ func TestModulesThatCannotServe(t *testing.T) {
 		{"truncated", garbage, "", "EOF"},
 		{"not a version 1", "testdata", "probe.c", "not a version 1"},
 	} {
-		_, err := newHost(t).load(context.Background(), &covey.Setup{Code: c.code, Handler: c.handler})
+		_, err := newHost(t).load(context.Background(), &runtimesdk.Setup{Code: c.code, Handler: c.handler})
 		if err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: got %v, want %q in it", c.name, err, c.want)
 		}
@@ -145,14 +146,14 @@ func TestCancellationStopsModules(t *testing.T) {
 
 func TestMemoryIsLimited(t *testing.T) {
 	t.Parallel()
-	handler := mustProbe(t, "probe.wasm", func(s *covey.Setup) { s.Memory = hostMemory + 2<<20 })
+	handler := mustProbe(t, "probe.wasm", func(s *runtimesdk.Setup) { s.Memory = hostMemory + 2<<20 })
 	// Run twice to check that the first call's memory is released.
 	for range 2 {
 		if pages, err := do(t.Context(), handler, "g"); err != nil || pages != "32" {
 			t.Errorf("the module got %s pages of 64 KiB (%v), want 32", pages, err)
 		}
 	}
-	handler = mustProbe(t, "large.wasm", func(s *covey.Setup) { s.Memory = hostMemory + 2<<20 })
+	handler = mustProbe(t, "large.wasm", func(s *runtimesdk.Setup) { s.Memory = hostMemory + 2<<20 })
 	if _, err := do(t.Context(), handler, ""); err == nil || !strings.Contains(err.Error(), "OutOfMemory") {
 		t.Errorf("a module that begins with 64 MiB: got %v, want that it got no memory", err)
 	}
@@ -186,7 +187,7 @@ func TestGoFunctionRunsUnchangedAsModule(t *testing.T) {
 	if out, err := compile(filepath.Join(code, "hello.wasm"), "../../examples/hello"); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	handler, err := newHost(t).load(t.Context(), &covey.Setup{Code: code, Concurrency: 1})
+	handler, err := newHost(t).load(t.Context(), &runtimesdk.Setup{Code: code, Concurrency: 1})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/plugins/frame"
+	"github.com/covey-dev/covey/plugins/sdk/go/internal/hosting"
 )
 
 // call is one invocation. It doubles as the handler's context.
@@ -29,7 +30,7 @@ func (c *call) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-type callKey struct{}
+type callKey = hosting.CallKey
 
 // fromContext returns the call that ctx belongs to, or nil.
 func fromContext(ctx context.Context) *call {
@@ -49,7 +50,7 @@ type Invocation struct {
 	Version       uint64
 	// Node is the id of the node running the call.
 	Node string
-	// Deadline is when the call times out and the instance is killed, or zero if there
+	// Deadline is when the call times out, or zero if there
 	// is none. It is also the context's deadline.
 	Deadline time.Time
 	// ContentType is the content type of the payload.

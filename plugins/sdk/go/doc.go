@@ -19,5 +19,5 @@
 //
 // To keep cold starts short, the package links no RPC framework. It prints the
 // go-plugin handshake and then speaks the plugins/frame protocol. For a standard gRPC
-// plugin, see plugins/grpcplugin.
+// plugin, see plugins/grpcplugin. Runtimes use package runtimesdk.
 package covey

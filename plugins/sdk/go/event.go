@@ -45,7 +45,7 @@ func WithKey(key string) EventOption { return WithAttribute(frame.OptionKey, key
 // WithType sets the event type, such as "order.placed".
 func WithType(name string) EventOption { return WithAttribute("type", name) }
 
-// WithDelay delays delivery of a queue message by d.
+// WithDelay delays a queue message or a submitted call by d, which may be up to seven days.
 func WithDelay(d time.Duration) EventOption {
 	return WithAttribute(frame.OptionDelay, strconv.FormatInt(d.Milliseconds(), 10))
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/plugins/frame"
+	"github.com/covey-dev/covey/plugins/sdk/go/internal/hosting"
 )
 
 // Under WebAssembly, each call runs in a fresh module instance. The event arrives on
@@ -58,12 +59,12 @@ type exchange struct {
 // serve runs this instance's single call, or only initialises if COVEY_INIT_RUN is
 // set.
 func serve(run func(*call) ([]byte, error), opts []Option) {
-	var o options
+	var o hosting.Options
 	for _, opt := range opts {
 		opt(&o)
 	}
 	c := &call{Context: context.Background(), runtime: new(runtime)}
-	for _, f := range o.init {
+	for _, f := range o.Init {
 		exitOn(f(c))
 	}
 	if os.Getenv("COVEY_INIT_RUN") != "" {
@@ -89,7 +90,7 @@ func serve(run func(*call) ([]byte, error), opts []Option) {
 	exitWith(c, err)
 	_, err = (*streamWriter)(c).Write(output)
 	exitOn(err)
-	for _, f := range o.shutdown {
+	for _, f := range o.Shutdown {
 		f()
 	}
 	os.Exit(0)

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/plugins/frame"
+	"github.com/covey-dev/covey/plugins/sdk/go/internal/hosting"
 )
 
 const (
@@ -46,8 +47,8 @@ type runtime struct {
 	socket  *frame.Socket
 	session *frame.Session
 	reader  sync.Once
-	ended   chan error  // receives the result of session.Run
-	setup   chan *Setup // receives SETUP; used by ServeRuntime
+	ended   chan error        // receives the result of session.Run
+	setup   chan *frame.Setup // receives SETUP; used by runtimes
 
 	maxOutput atomic.Int64  // the node's limit; 0 until its HELLO
 	initTime  atomic.Int64  // reported with the first response
@@ -74,7 +75,7 @@ func serve(run func(*call) ([]byte, error), opts []Option) {
 		fmt.Fprintln(os.Stderr, "This program is a Covey function; a node starts it.\nDeploy it with: covey deploy NAME "+os.Args[0])
 		os.Exit(2)
 	}
-	var o options
+	var o hosting.Options
 	for _, opt := range opts {
 		opt(&o)
 	}
@@ -89,9 +90,9 @@ func serve(run func(*call) ([]byte, error), opts []Option) {
 }
 
 // serve returns when the process should exit.
-func (r *runtime) serve(o *options) error {
+func (r *runtime) serve(o *hosting.Options) error {
 	r.ended = make(chan error, 1)
-	r.setup = make(chan *Setup, 1)
+	r.setup = make(chan *frame.Setup, 1)
 	r.quit = make(chan struct{})
 	if err := r.open(); err != nil {
 		return err
@@ -115,7 +116,7 @@ func (r *runtime) serve(o *options) error {
 		return nil
 	case <-r.quit:
 		r.flush()
-		for _, f := range o.shutdown {
+		for _, f := range o.Shutdown {
 			f()
 		}
 		return nil
@@ -152,11 +153,11 @@ func (r *runtime) config() frame.SessionConfig {
 }
 
 // initialise runs the user's initialisation and reports its failure to the node.
-func (r *runtime) initialise(o *options) (err error) {
-	if o.load != nil {
-		return r.setUp(o.load)
+func (r *runtime) initialise(o *hosting.Options) (err error) {
+	if o.Load != nil {
+		return r.setUp(o.Load)
 	}
-	for _, f := range o.init {
+	for _, f := range o.Init {
 		if err := r.initOne(f); err != nil {
 			return r.initFailed(err)
 		}
@@ -214,7 +215,7 @@ func (r *runtime) control(h frame.Header, payload []byte) error {
 	case h.Type == frame.Drain:
 		r.drain()
 	case h.Type == frame.SetupFrame:
-		setup := new(Setup)
+		setup := new(frame.Setup)
 		if err := setup.Parse(payload[h.Head:]); err != nil {
 			return err
 		}

@@ -6,38 +6,24 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/covey-dev/covey/plugins/frame"
+	"github.com/covey-dev/covey/plugins/sdk/go/internal/hosting"
 )
 
 // Option changes how a function is served.
-type Option func(*options)
-
-type options struct {
-	init     []func(context.Context) error
-	shutdown []func()
-	// load is set by ServeRuntime. It returns the handler for the function in SETUP.
-	load func(context.Context, *Setup) (RuntimeHandler, error)
-}
-
-// Setup describes the function that a runtime should load.
-type Setup = frame.Setup
-
-// RuntimeHandler runs one call of the loaded function. It either returns the output, or
-// streams it to w as in [ServeStream] and returns nil.
-type RuntimeHandler func(ctx context.Context, payload []byte, w io.Writer) ([]byte, error)
+type Option func(*hosting.Options)
 
 // OnInit runs f once per instance, before the first call. If f fails or panics, the
 // instance exits, and waiting calls either fail with its error or start another
 // instance. The time spent in f counts towards the cold start.
 func OnInit(f func(ctx context.Context) error) Option {
-	return func(o *options) { o.init = append(o.init, f) }
+	return func(o *hosting.Options) { o.Init = append(o.Init, f) }
 }
 
 // OnShutdown runs f during a graceful shutdown, after the last call has finished. The
 // process exits when f returns and is killed after its stopTimeout. f does not run if the
 // process or its node crashes.
 func OnShutdown(f func()) Option {
-	return func(o *options) { o.shutdown = append(o.shutdown, f) }
+	return func(o *hosting.Options) { o.Shutdown = append(o.Shutdown, f) }
 }
 
 // Serve runs the function and does not return. handler may keep payload but must not

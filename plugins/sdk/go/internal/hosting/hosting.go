@@ -1,0 +1,35 @@
+// Package hosting connects the SDK to package runtimesdk, so that the SDK need not export what only runtimes use.
+package hosting
+
+import (
+	"context"
+	"io"
+	"time"
+
+	"github.com/covey-dev/covey/plugins/frame"
+)
+
+// Handler runs one call of a loaded function.
+type Handler = func(ctx context.Context, payload []byte, w io.Writer) ([]byte, error)
+
+// Options says how a function is served.
+type Options struct {
+	Init     []func(context.Context) error
+	Shutdown []func()
+	// Load, if set, returns the handler for the function in SETUP. That replaces the program's own.
+	Load func(context.Context, *frame.Setup) (Handler, error)
+}
+
+// CallKey is the context key of the current call, which is a [Call].
+type CallKey struct{}
+
+// Call is what a runtime needs of a call. Package runtimesdk describes the methods.
+type Call interface {
+	Disconnected() bool
+	AddUsage(cpu time.Duration, peakMemory uint64)
+	MaxOutput() int64
+	Payloads() (inputFile string, largeOutput bool)
+	HostCall(ctx context.Context, request *frame.HostRequest, payload []byte) ([]byte, frame.HostResult, error)
+	// Adopt makes the call in ctx use this call's connection to the node.
+	Adopt(ctx context.Context)
+}
