@@ -52,6 +52,7 @@ func (p *instantInstance) Memory() (int64, error)         { return 0, nil }
 func (p *instantInstance) Usage() sandbox.Usage           { return sandbox.Usage{} }
 func (p *instantInstance) Waiting() bool                  { return false }
 func (p *instantInstance) Threaded(string) bool           { return false }
+func (p *instantInstance) HasChildren() bool              { return false }
 func (p *instantInstance) FileMemory() int64              { return 0 }
 func (p *instantInstance) Runnable() int                  { return 0 }
 func (p *instantInstance) RecentMemory() int64            { return 0 }

@@ -72,8 +72,8 @@ func TestTimeoutKillsInstanceBeforeReturning(t *testing.T) {
 				if !errors.Is(err, plugins.ErrTimeout) || errors.Is(err, plugins.ErrNotStarted) {
 					t.Errorf("got %v", err)
 				}
-				if took := time.Since(began); took != c.want {
-					t.Errorf("took %v, want %v", took, c.want)
+				if took := time.Since(began); took != c.want+cancelGrace {
+					t.Errorf("took %v, want %v and the time to return", took, c.want)
 				}
 				key := testSpec().Key
 				var log []string

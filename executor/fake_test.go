@@ -72,14 +72,15 @@ type fakeInstance struct {
 	killed  bool
 	kills   int
 
-	changed   time.Time // guarded by mu; cpu is complete up to then
-	loop      bool      // guarded by mu; it computes on one thread
-	computing bool      // guarded by mu
-	threaded  bool
-	blocked   bool          // guarded by mu; it answers no pings
-	lag       time.Duration // guarded by mu; for how long a web server has left its calls unread
-	weight    int           // guarded by mu
-	expected  int64         // guarded by mu
+	changed     time.Time // guarded by mu; cpu is complete up to then
+	loop        bool      // guarded by mu; it computes on one thread
+	computing   bool      // guarded by mu
+	hasChildren bool
+	threaded    bool
+	blocked     bool          // guarded by mu; it answers no pings
+	lag         time.Duration // guarded by mu; for how long a web server has left its calls unread
+	weight      int           // guarded by mu
+	expected    int64         // guarded by mu
 
 	closed  bool
 	drained bool
@@ -231,6 +232,11 @@ func (p fakeProcess) Runnable() (n int) {
 		}
 	})
 	return n
+}
+
+func (p fakeProcess) HasChildren() (has bool) {
+	p.set(func() { has = p.hasChildren })
+	return has
 }
 
 func (p fakeProcess) Threaded(string) (threaded bool) {

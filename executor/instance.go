@@ -50,6 +50,7 @@ type process interface {
 	Waiting() bool
 	Runnable() int
 	Threaded(program string) bool
+	HasChildren() bool
 	FileMemory() int64
 	RecentMemory() int64
 	Expect(memory int64)
@@ -156,6 +157,9 @@ type instance struct {
 	lastUsed  time.Time
 	idle      idleUse
 	clock     keepalive.Clock // at the last use
+
+	// timeoutsInARow counts the timeouts that it has outlived since its last success.
+	timeoutsInARow atomic.Int32
 }
 
 // Exit describes how an instance exited. It is the Cause of a *plugins.ExitError.

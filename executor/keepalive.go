@@ -180,10 +180,8 @@ func (in *instance) expiredLocked(now time.Time) bool {
 	if in.idle.at.After(in.lastUsed) {
 		idle.Use = in.idle.Use
 	}
-	// A replaced version frees its connections, except for one instance for the calls that name it
-	// by number. A web app keeps none, so that the old code's timers stop too.
-	spared := p.core.Counts().Ready == 1 && in.Calls() > 0 && !spec.traits().WebServer
-	idle.Replaced = p.replaced.Load() && !spared && !p.warmRequest.active(now)
+	// An idle handler is not frozen. Its connections and its background work must not outlive a deploy.
+	idle.Replaced = p.replaced.Load() && !p.warmRequest.active(now)
 	if p.replaced.Load() {
 		idle.TTL = min(idle.TTL, keepalive.DefaultTTL) // or each deploy would leave an instance behind for a long idleTTL
 	}

@@ -61,7 +61,7 @@ func TestOnlyAMapsCallOutlastsTheDefaultTimeout(t *testing.T) {
 		}
 		began = time.Now()
 		err = r.call(t.Context(), spec, "r")
-		if took := time.Since(began).Round(time.Second); !errors.Is(err, plugins.ErrTimeout) || took != spec.Timeout {
+		if took := time.Since(began).Round(time.Second); !errors.Is(err, plugins.ErrTimeout) || took != spec.Timeout+cancelGrace {
 			t.Errorf("another call ended after %v: %v", took, err)
 		}
 	})

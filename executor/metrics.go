@@ -23,7 +23,7 @@ type metrics struct {
 	depth, limit, inFlight, instances, used, expected, kept, budget, logLines *prometheus.Desc
 	share, entered, waiting                                                   *prometheus.Desc
 	running, stalled, scaling, taken                                          *prometheus.Desc
-	demand, startQueue, memoryQueue                                           *prometheus.Desc
+	demand, startQueue, memoryQueue, largest                                  *prometheus.Desc
 }
 
 // poolMetrics caches the metrics of one function.
@@ -77,6 +77,7 @@ func newMetrics(registerer prometheus.Registerer, e *Executor) (*metrics, error)
 		inFlight:    desc("in_flight", "Calls running in instances.", "function"),
 		instances:   desc("instances", "Current instances, by state.", "function", "state"),
 		used:        desc("memory_used_bytes", "Memory that instances use, without the file cache."),
+		largest:     desc("instance_memory_bytes", "Most memory that one of the function's current instances has used.", "function"),
 		expected:    desc("memory_expected_bytes", "Sum of the estimates by which instances were admitted."),
 		kept:        desc("memory_kept_bytes", "Part of the expected memory that only keeps quiet functions warm, and is free for others."),
 		budget:      desc("memory_limit_bytes", "Total memory available to instances."),
@@ -157,7 +158,7 @@ func (m *metrics) Describe(ch chan<- *prometheus.Desc) {
 	}
 	for _, d := range []*prometheus.Desc{
 		m.depth, m.limit, m.inFlight, m.instances, m.used, m.expected, m.kept, m.budget, m.logLines, m.share, m.entered, m.waiting,
-		m.demand, m.startQueue, m.memoryQueue, m.running, m.stalled, m.scaling, m.taken,
+		m.demand, m.startQueue, m.memoryQueue, m.running, m.stalled, m.scaling, m.taken, m.largest,
 	} {
 		ch <- d
 	}
@@ -193,8 +194,14 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 		gauge(m.waiting, int(g.waiting.Load()), fn)
 	}
 	states := map[[2]string]int{}
+	largest := map[string]int64{}
 	for _, in := range m.e.Instances() {
-		states[[2]string{in.Key.App + "/" + in.Key.Function, in.State.String()}]++
+		fn := in.Key.App + "/" + in.Key.Function
+		states[[2]string{fn, in.State.String()}]++
+		largest[fn] = max(largest[fn], in.Memory)
+	}
+	for fn, bytes := range largest {
+		gauge(m.largest, int(bytes), fn)
 	}
 	for s, n := range states {
 		gauge(m.instances, n, s[0], s[1])
@@ -236,11 +243,13 @@ func (m *metrics) collectScaling(ch chan<- prometheus.Metric) {
 // count records a finished call and passes its usage to the meter.
 func (e *Executor) count(p *pool, u *plugins.Usage, took time.Duration, err error) {
 	p.m.duration.Observe(took.Seconds())
+	calls := p.finished.Add(1)
 	switch {
 	case err == nil:
 		p.m.ok.Inc()
 	case errors.Is(err, plugins.ErrTimeout):
 		p.m.timedOut.Inc()
+		p.timeouts.add(frequentTimeouts, calls)
 	case errors.Is(err, context.Canceled):
 		p.m.cancelled.Inc()
 	case errors.As(err, new(*plugins.FunctionError)):

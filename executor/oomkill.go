@@ -29,6 +29,9 @@ func countKills(in *instance) int {
 	for before := in.kills.logged.Load(); n > before; before = in.kills.logged.Load() {
 		if in.kills.logged.CompareAndSwap(before, n) {
 			in.p.m.kills.Add(float64(n - before))
+			if !in.process.State().Pressure { // the node's shortage has a warning of its own
+				in.p.oomKills.add(repeatedKills, 0)
+			}
 			in.log.Platform(fmt.Sprintf("warning: the kernel has killed %d of the instance's processes for lack of memory", n))
 		}
 	}

@@ -191,9 +191,9 @@ func (s *warnings) forget(subject string) {
 
 // Warnings describes what the node has run out of in the last five minutes: memory, descriptors,
 // process ids, user ids or connections. It also names the functions that keep data
-// in an instance's files, that are unhealthy, or that keep an old secret. Each error has a remedy.
+// in an instance's files, that are unhealthy, that keep an old secret, or that keep running out of memory or time. Each error has a remedy.
 func (e *Executor) Warnings() (errs []error) {
-	errs = e.secretWarnings()
+	errs = append(e.secretWarnings(), e.repeatWarnings()...)
 	s := &e.warnings
 	s.mu.Lock()
 	defer s.mu.Unlock()

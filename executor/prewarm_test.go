@@ -374,7 +374,7 @@ func TestTakeOverReportsItsProgress(t *testing.T) {
 	})
 }
 
-func TestReplacedVersionKeepsAtMostOneInstance(t *testing.T) {
+func TestReplacedVersionKeepsNoInstance(t *testing.T) {
 	onFakes(t, func(_ *Config, l *fakeLauncher) { l.initTime = time.Second }, func(t *testing.T, r *rig) {
 		called, uncalled := named("called", quiet), named("uncalled", quiet)
 		called.Min, uncalled.Min = 3, 1
@@ -384,8 +384,9 @@ func TestReplacedVersionKeepsAtMostOneInstance(t *testing.T) {
 		replaced := func(s *Spec) { s.Replaced, s.IdleTTL = true, 0 }
 		r.Reconcile([]Spec{*named("called", replaced), *named("uncalled", replaced)})
 		time.Sleep(2 * keepalive.ReplacedTTL)
-		r.wantLiving(t, 1)
-		time.Sleep(keepalive.DefaultTTL)
+		r.wantLiving(t, 0)
+		r.mustCall(t, named("called", replaced)) // by its number
+		time.Sleep(2 * keepalive.ReplacedTTL)
 		r.wantLiving(t, 0)
 	})
 }

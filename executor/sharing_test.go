@@ -136,6 +136,8 @@ func TestHungCallReplacesASharedInstance(t *testing.T) {
 				if name == "cancellation" {
 					req.Queue = "orders"
 					time.AfterFunc(time.Second, cancel)
+				} else {
+					ends += cancelGrace // the handler's time to return
 				}
 				if _, err := r.Invoke(ctx, spec, req); !errors.Is(err, want) || time.Since(began) != ends {
 					t.Errorf("the hung call got %v after %v", err, time.Since(began))

@@ -86,6 +86,7 @@ func (st *stream) finish(err error) {
 		}
 	case s.disarm():
 		s.in.p.release(s, time.Now(), max(took, 1))
+		s.in.timeoutsInARow.Store(0)
 		st.err = io.EOF
 	default:
 		st.err = s.timeOut()

@@ -179,7 +179,7 @@ func (c *grpcConn) Invoke(ctx context.Context, call *Call) (*Result, error) {
 	case <-settled:
 		return reply, err
 	case <-timer.C:
-		return nil, frame.Canceled(context.DeadlineExceeded, settled)
+		return nil, frame.Canceled(context.DeadlineExceeded, nil) // the RPC ends now, whatever its handler does
 	case <-ctx.Done():
 		return nil, frame.Canceled(context.Cause(ctx), settled)
 	}

@@ -92,6 +92,13 @@ groups:
           summary: "More than 5% of the calls of {{ $labels.function }} fail."
           description: Read `covey logs`. If a deploy caused it, run `covey rollback`.
 
+      - alert: CoveyFunctionOutOfMemory
+        expr: sum by (job, function) (increase(covey_executor_oom_kills_total[30m])) >= 3
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.function }} keeps running out of memory."
+          description: If covey_executor_instance_memory_bytes grows until each kill, it leaks. Otherwise raise its memory.
+
       - alert: CoveyDeadLetters
         expr: max by (job, queue) (covey_events_messages{state="dead"}) > 0
         for: 5m

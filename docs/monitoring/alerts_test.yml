@@ -112,6 +112,20 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'covey_executor_oom_kills_total{job="covey",function="shop/pay"}', values: 0x5 1x5 2x5 3x5 4x60}
+      - {series: 'covey_executor_oom_kills_total{job="covey",function="shop/list"}', values: 0x5 1x80}
+    alert_rule_test:
+      - alertname: CoveyFunctionOutOfMemory
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: covey, function: shop/pay}
+            exp_annotations:
+              summary: shop/pay keeps running out of memory.
+              description: If covey_executor_instance_memory_bytes grows until each kill, it leaks. Otherwise raise its memory.
+      - {alertname: CoveyFunctionOutOfMemory, eval_time: 50m, exp_alerts: []}
+
+  - interval: 1m
+    input_series:
       - {series: 'covey_events_messages{job="covey",queue="a",state="dead"}', values: 0 3x30}
       - {series: 'covey_events_messages{job="covey",queue="b",state="dead"}', values: 0x30}
       - {series: 'covey_events_messages{job="covey",queue="b",state="ready"}', values: 9x30}

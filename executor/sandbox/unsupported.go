@@ -172,3 +172,6 @@ func (*Sandbox) CreateInput() (*os.File, error) { return nil, ErrUnsupported }
 
 // LinkInput returns ErrUnsupported.
 func (*Process) LinkInput(_, _ string) (string, func(), error) { return "", nil, ErrUnsupported }
+
+// HasChildren reports false.
+func (*Process) HasChildren() bool { return false }

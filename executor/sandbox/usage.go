@@ -289,6 +289,11 @@ func readThread(tid, file string, buffer []byte) []byte {
 	return buffer[:max(n, 0)]
 }
 
+// HasChildren reports whether the instance has a process besides its program, even one that has been orphaned.
+func (p *Process) HasChildren() bool {
+	return slices.ContainsFunc(p.living(), func(pid int) bool { return pid != p.shim && pid != p.pid })
+}
+
 // living is processes for a caller that does not hold the lock.
 func (p *Process) living() []int {
 	p.mu.Lock()

@@ -74,6 +74,8 @@ type Traits struct {
 	Preloads bool
 	// LargePayloads means that a handler can read an asynchronous call's payload from a file, whatever its size.
 	LargePayloads bool
+	// Cancels means that a handler learns of its timeout and can return, so that its process need not be killed.
+	Cancels bool
 	// SlowStart means that typical programs, such as web frameworks and the JVM, were not
 	// written with cold starts in mind.
 	SlowStart bool

@@ -408,7 +408,7 @@ type CanceledError struct {
 	settled <-chan struct{}
 }
 
-// Canceled returns the error for an abandoned call. settled must be closed when the
+// Canceled returns the error for an abandoned call. settled, unless it is nil, must be closed when the
 // peer finishes it.
 func Canceled(cause error, settled <-chan struct{}) *CanceledError {
 	return &CanceledError{Cause: cause, settled: settled}

@@ -16,8 +16,8 @@ const (
 	// stall such functions during elections, and a longer one leaves a dead node's
 	// share unused for longer.
 	ReserveLease = 10 * time.Second
-	// reserveGrace allows time to kill a timed-out call before its share is reassigned.
-	reserveGrace = 2 * time.Second
+	// reserveGrace gives a timed-out call a second to return, and two to be killed, before its share is reassigned.
+	reserveGrace = 3 * time.Second
 )
 
 // ReservationChange lists changes to one function's shares of the concurrency limit.

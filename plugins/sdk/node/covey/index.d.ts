@@ -44,7 +44,7 @@ export class Context {
 	readonly version: number;
 	/** The id of the node that runs the call. */
 	readonly node: string;
-	/** When the call times out and the instance is killed, if it has a deadline. */
+	/** When the call times out, if it has a deadline. A handler that has not returned a second later is killed. */
 	readonly deadline: Date | undefined;
 	/** The content type of the input, or "". */
 	readonly contentType: string;

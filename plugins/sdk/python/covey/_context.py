@@ -126,7 +126,7 @@ class Context:
 
     @property
     def deadline(self):
-        """The Unix time at which the call times out and its process is killed, or None."""
+        """The Unix time at which the call times out, or None."""
         return None if self._deadline is None else time.time() + self._deadline - time.monotonic()
 
     def remaining(self):
