@@ -80,6 +80,9 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id strin
 	if err := c.cfg.View().App(state.AppName(call.App)).CheckBody(len(call.Body)); err != nil {
 		return "", fmt.Errorf("%w: %w", frame.ErrTooLarge, err)
 	}
+	if call.Delay < 0 || call.Delay > events.MaxDelay {
+		return "", errdefs.New(errdefs.ErrInvalid, fmt.Sprintf("a delay must be between 0 and %v, not %v", events.MaxDelay, call.Delay))
+	}
 	if err := c.checkFunction(ctx, call); err != nil {
 		return "", err
 	}
@@ -97,6 +100,9 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id strin
 			return "", err
 		}
 	}
+	if durable && call.Execution == "" && call.Dedup != "" && call.Dedup != "id:"+call.RequestID {
+		call.Execution = dispatch.ExecutionName(call.Dedup, nil)
+	}
 	m := call.Message(c.cfg.Clock.Now())
 	if err := checkKeys(m); err != nil {
 		return "", err
@@ -110,10 +116,8 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id strin
 			return "", fmt.Errorf("%w: %w", ErrRefused, invalid)
 		}
 	}
-	if durable && call.Execution == "" && call.Dedup != "" && call.Dedup != "id:"+call.RequestID {
-		call.Execution = dispatch.ExecutionName(call.Dedup, nil)
-	}
-	if durable && c.cfg.Invoke != nil && !c.hasRate(call) {
+	waits := call.Delay > 0 || c.hasRate(call)
+	if durable && c.cfg.Invoke != nil && !waits {
 		return call.RequestID, c.startExecution(ctx, call)
 	}
 	ctx, write := events.BeginWrite(ctx, call.App)
@@ -132,10 +136,13 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id strin
 		m.Blob = digest
 		m.BlobBytes = size
 	}
-	receipts, err := c.cfg.Log.Append(ctx, &eventspb.Append{Queue: queue, Message: events.Encode(m), Dedup: call.Dedup, Transient: m.GetBlobBytes() > 0})
+	receipts, err := c.cfg.Log.Append(ctx, &eventspb.Append{
+		Queue: queue, Message: events.Encode(m), Dedup: call.Dedup, DelayMs: call.Delay.Milliseconds(), Transient: m.GetBlobBytes() > 0,
+	})
 	if err != nil {
 		return "", fmt.Errorf("accept call of %s/%s: %w", call.App, call.Function, err)
 	}
+	call.Duplicate = receipts[0].GetDuplicate()
 	return receipts[0].GetId(), nil
 }
 

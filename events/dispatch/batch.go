@@ -289,12 +289,17 @@ func matched(d *eventspb.Delivery) bool {
 	return passedSubscription || failedBefore
 }
 
-// age returns the time since an asynchronous call was accepted, or since an event's first delivery.
+// age returns the time since an asynchronous call was due, or since an event's first delivery.
 func (b *batch) age(d *eventspb.Delivery) time.Duration {
 	if b.kind != events.KindAsync && d.GetLease().GetAttempt() <= 1 && d.GetLastReason() == "" {
 		return 0
 	}
-	return time.Duration(d.GetAgeMs()) * time.Millisecond
+	age := d.GetAgeMs()
+	if b.kind == events.KindAsync {
+		delay, _ := strconv.ParseInt(d.GetMessage().GetAttributes()[attrDelay], 10, 64) // most calls have none
+		age = max(0, age-delay)
+	}
+	return time.Duration(age) * time.Millisecond
 }
 
 // request builds the call for the given tasks. It uses the first message's ID as the

@@ -19,6 +19,7 @@ const (
 	attrQualifier = "covey-qualifier"
 	attrKey       = "covey-key"
 	attrExecution = "covey-execution"
+	attrDelay     = "covey-delay-ms"
 	attrOnce      = "covey-once"
 	attrInputName = frame.AttributeInputName
 	attrWatched   = "covey-watched"
@@ -42,6 +43,8 @@ type Submission struct {
 	Once bool
 	// Watched means that someone waits for the result, so the default backoff is too long.
 	Watched bool
+	// Delay postpones the first attempt, by at most events.MaxDelay. It does not count towards maxAge.
+	Delay time.Duration
 	// InputName is the value of [frame.AttributeInputName], or "".
 	InputName string
 	// Stream, if set, replaces Body. Size is its length, or -1 if that is unknown.
@@ -52,6 +55,8 @@ type Submission struct {
 	From, To *eventspb.ObjectName
 	// Started is set once the call has been accepted, if it has started a durable execution instead of being queued.
 	Started *plugins.Result
+	// Duplicate is set if the call has been dropped, because an earlier one had its Dedup key.
+	Duplicate bool
 }
 
 // Message converts the call to a queue message. RequestID must be set.
@@ -68,6 +73,9 @@ func (c *Submission) Message(now time.Time) *eventspb.Message {
 	}
 	if c.Once {
 		m.Attributes[attrOnce] = "true"
+	}
+	if c.Delay > 0 {
+		m.Attributes[attrDelay] = strconv.FormatInt(c.Delay.Milliseconds(), 10)
 	}
 	if c.Watched {
 		m.Attributes[attrWatched] = "true"

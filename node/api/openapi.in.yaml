@@ -34,6 +34,7 @@ paths:
       - $ref: '#/components/parameters/X-Covey-Execution'
       - $ref: '#/components/parameters/Idempotency-Key'
       - $ref: '#/components/parameters/X-Covey-Once'
+      - $ref: '#/components/parameters/X-Covey-Delay-Ms'
       - $ref: '#/components/parameters/traceparent'
       requestBody: &body
         content:
@@ -77,6 +78,7 @@ paths:
       - $ref: '#/components/parameters/X-Covey-Execution'
       - $ref: '#/components/parameters/Idempotency-Key'
       - $ref: '#/components/parameters/X-Covey-Once'
+      - $ref: '#/components/parameters/X-Covey-Delay-Ms'
       - $ref: '#/components/parameters/traceparent'
       requestBody: *body
       responses: *results
@@ -347,6 +349,11 @@ components:
       in: header
       description: With true, the request may open a guarded route or drop an index. Otherwise that fails with 409, and the error has a risk.
       schema: {type: boolean}
+    X-Covey-Delay-Ms:
+      name: X-Covey-Delay-Ms
+      in: header
+      description: Postpones an asynchronous call by so many milliseconds, up to seven days.
+      schema: {type: integer}
     X-Covey-Once:
       name: X-Covey-Once
       in: header

@@ -1107,6 +1107,7 @@ paths:
         - {$ref: '#/components/parameters/X-Covey-Execution'}
         - {$ref: '#/components/parameters/Idempotency-Key'}
         - {$ref: '#/components/parameters/X-Covey-Once'}
+        - {$ref: '#/components/parameters/X-Covey-Delay-Ms'}
         - {$ref: '#/components/parameters/traceparent'}
       requestBody: {content: {'*/*': {schema: {}}}}
       responses:
@@ -2681,6 +2682,7 @@ paths:
         - {$ref: '#/components/parameters/X-Covey-Execution'}
         - {$ref: '#/components/parameters/Idempotency-Key'}
         - {$ref: '#/components/parameters/X-Covey-Once'}
+        - {$ref: '#/components/parameters/X-Covey-Delay-Ms'}
         - {$ref: '#/components/parameters/traceparent'}
       requestBody: {content: {'*/*': {schema: {}}}}
       responses:
@@ -3255,6 +3257,11 @@ components:
       in: header
       name: X-Covey-Confirm
       schema: {type: boolean}
+    X-Covey-Delay-Ms:
+      description: Postpones an asynchronous call by so many milliseconds, up to seven days.
+      in: header
+      name: X-Covey-Delay-Ms
+      schema: {type: integer}
     X-Covey-Execution:
       description: Names the execution of a durable function. A name that is in use starts nothing.
       in: header
@@ -3625,11 +3632,18 @@ components:
     Accepted:
       description: Accepted confirms that an asynchronous call is durable on a majority of voters and will run.
       properties:
+        duplicate:
+          description: '`duplicate` means that an earlier call had the same idempotency key, so this one will not run. `status` is then the state of that call, unless the node could not read it.'
+          type: boolean
         execution:
           description: '`execution` names the execution that a call of a durable function has started. Such a call has no status of its own.'
           type: string
         id:
           description: '`id` identifies the call. A deduplicated call gets the `id` of the original.'
+          type: string
+        status:
+          description: '`duplicate` means that an earlier call had the same idempotency key, so this one will not run. `status` is then the state of that call, unless the node could not read it.'
+          enum: [waiting, running, succeeded, failed, cancelled]
           type: string
       required: [id]
       type: object

@@ -1,117 +1,111 @@
 package client
 
 import (
+	"context"
 	"fmt"
-	"net/http"
 	"slices"
-	"strings"
+	"sync"
 	"sync/atomic"
-	"time"
 )
 
 // Client is a client for one cluster. Create it with [New] and release it with Close.
 type Client struct {
-	cfg       Config
-	endpoints []*endpoint
-	next      atomic.Uint32
+	cfg  Config
+	next atomic.Uint32
+	// known has Config.Addresses first. It only grows, and is replaced under mu.
+	known atomic.Pointer[[]*endpoint]
+
+	mu     sync.Mutex // also orders the start of a probe and Close
+	open   context.Context
+	close  context.CancelFunc
+	probes sync.WaitGroup
 }
-
-// endpoint is one node's address and when it last failed.
-type endpoint struct {
-	prefix string
-	http   *http.Client
-	// failed is the time of the last connection failure in Unix nanoseconds, or 0 after
-	// a success.
-	failed atomic.Int64
-	// heard is when its latest response began. It is kept only with Config.ResponseTimeout.
-	heard atomic.Pointer[time.Time]
-	// local is set if the node is known to be on this machine.
-	local atomic.Bool
-}
-
-// avoidFor is how long a failed endpoint is tried only as a last resort.
-const avoidFor = 3 * time.Second
-
-// avoidSilentFor is added to that after a timeout, because the next try would cost as much again.
-const avoidSilentFor = time.Minute
 
 // New returns a client. It opens no connection until it is used.
 func New(cfg Config) (*Client, error) {
+	cfg.setDefaults()
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("configure client: %w", err)
 	}
-	c := &Client{cfg: cfg}
-	for _, a := range slices.Concat(cfg.Addresses, cfg.Fallbacks) {
-		base, err := parseAddress(a)
+	var all []*endpoint
+	for _, address := range slices.Concat(cfg.Addresses, cfg.Fallbacks) {
+		e, err := newEndpoint(&cfg, address)
 		if err != nil {
 			return nil, fmt.Errorf("configure client: %w", err)
 		}
-		transport := cfg.Transport
-		if transport == nil {
-			transport = cfg.transport(base.Hostname())
-		}
-		c.endpoints = append(c.endpoints, &endpoint{prefix: strings.TrimSuffix(base.String(), "/"), http: &http.Client{
-			Transport: transport,
-			// Nodes never redirect, and following a redirect could leak the token.
-			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-		}})
+		all = append(all, e)
 	}
+	c := &Client{cfg: cfg}
+	c.known.Store(&all)
+	c.open, c.close = context.WithCancel(context.Background())
 	return c, nil
 }
 
-// Close closes idle connections. It does not interrupt calls in flight.
+// Close ends the probes and closes idle connections. It does not interrupt calls in flight.
 func (c *Client) Close() {
-	for _, e := range c.endpoints {
+	c.mu.Lock()
+	c.close()
+	c.mu.Unlock()
+	c.probes.Wait()
+	for _, e := range c.endpoints() {
 		e.http.CloseIdleConnections()
+		e.probe.CloseIdleConnections()
 	}
 }
 
 // Addresses returns the base URLs that the client uses, with the fallbacks last.
-func (c *Client) Addresses() []string {
-	all := make([]string, len(c.endpoints))
-	for i, e := range c.endpoints {
-		all[i] = e.prefix
+func (c *Client) Addresses() (all []string) {
+	for _, e := range c.endpoints() {
+		all = append(all, e.prefix)
 	}
 	return all
 }
 
-// pick chooses an endpoint round-robin, preferring healthy ones. It skips those in
+// Discover asks the cluster for its nodes, and adds the unknown ones to the fallbacks. The token needs the scope read.
+func (c *Client) Discover(ctx context.Context) error {
+	found, err := c.Endpoints(ctx)
+	if err != nil {
+		return err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	all := slices.Clone(c.endpoints())
+	for _, node := range found {
+		e, err := newEndpoint(&c.cfg, node.URL)
+		if err != nil {
+			return err
+		}
+		if !slices.ContainsFunc(all, func(known *endpoint) bool { return known.prefix == e.prefix }) {
+			all = append(all, e)
+		}
+	}
+	c.known.Store(&all)
+	return nil
+}
+
+func (c *Client) endpoints() []*endpoint { return *c.known.Load() }
+
+// pick chooses an endpoint round-robin, preferring those that have not failed. It skips those in
 // tried, which must not hold all of them.
 func (c *Client) pick(tried []*endpoint) *endpoint {
 	n := uint32(len(c.cfg.Addresses))
 	start := c.next.Add(1)
-	now := time.Now()
+	all := c.endpoints()
 	var oldest *endpoint
-	for i, e := range c.endpoints {
+	for i, e := range all {
 		if uint32(i) < n { // fallbacks keep their order
-			e = c.endpoints[(start+uint32(i))%n]
+			e = all[(start+uint32(i))%n]
 		}
 		if slices.Contains(tried, e) {
 			continue
 		}
-		if !e.avoided(now) {
+		if !e.skipped() {
 			return e
 		}
+		c.check(e)
 		if oldest == nil || e.failed.Load() < oldest.failed.Load() {
 			oldest = e
 		}
 	}
 	return oldest
-}
-
-// avoided reports whether the endpoint has lately failed.
-func (e *endpoint) avoided(now time.Time) bool {
-	failed := e.failed.Load()
-	return failed != 0 && now.UnixNano()-failed <= int64(avoidFor)
-}
-
-// markFailed, markSilent and markWorking record whether the endpoint is reachable.
-func (e *endpoint) markFailed() { e.failed.Store(time.Now().UnixNano()) }
-
-func (e *endpoint) markSilent() { e.failed.Store(time.Now().Add(avoidSilentFor).UnixNano()) }
-
-func (e *endpoint) markWorking() {
-	if e.failed.Load() != 0 {
-		e.failed.Store(0)
-	}
 }

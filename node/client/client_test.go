@@ -45,6 +45,10 @@ func serve(t *testing.T, handle func(w http.ResponseWriter, r *http.Request, nth
 	t.Helper()
 	n := &fakeNode{}
 	n.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/readyz" { // the script has no probes, so a node that has failed stays skipped
+			w.WriteHeader(http.StatusServiceUnavailable)
+			return
+		}
 		body, err := io.ReadAll(r.Body)
 		if err != nil {
 			return // cut off
@@ -490,7 +494,7 @@ func TestLogsYieldLines(t *testing.T) {
 
 func TestConfigReportsAllProblems(t *testing.T) {
 	t.Parallel()
-	_, err := client.New(client.Config{Addresses: []string{"ftp://x", "http://h/path"}})
+	_, err := client.New(client.Config{Addresses: []string{"ftp://x", "http://h/path"}, MaxAttempts: -1, BackoffMin: -1, DialTimeout: -1})
 	for _, want := range []string{"ftp://x", "http://h/path", "MaxAttempts", "Backoff", "DialTimeout"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v does not mention %s", err, want)

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -13,7 +14,7 @@ import (
 	"time"
 )
 
-// Config holds a [Client]'s addresses, credentials and retry policy.
+// Config holds a [Client]'s addresses, credentials and retry policy. A zero value means the default.
 type Config struct {
 	// Addresses are the API addresses of some nodes: "host:port" or a URL. One
 	// is enough; with several the client survives the loss of a node. Without a
@@ -40,11 +41,10 @@ type Config struct {
 	// DialTimeout limits each connection attempt, and so the delay that a powered-off
 	// machine adds to a call. The default is 2 s.
 	DialTimeout time.Duration
-	// ResponseTimeout, if set, limits how long a request may stand still before its response begins. The client then avoids
-	// the address for a minute, so a frozen node delays it only once. It must exceed the longest synchronous call.
-	// A large upload waits for as long as its node answers other requests, because that node may be passing it on.
+	// ResponseTimeout, if set, limits how long a request may stand still before its response begins. A synchronous call or a
+	// large upload waits for as long as its node answers other requests, up to an hour.
 	ResponseTimeout time.Duration
-	// MaxConns bounds the connections to one address; 0 means no bound.
+	// MaxConns bounds the connections to one address, besides one for probes; 0 means no bound.
 	MaxConns int
 	// Warn, if set, receives the warning of a management request that succeeded, such as a node that
 	// has yet to apply it. It must be safe for concurrent use.
@@ -66,8 +66,17 @@ func DefaultConfig() Config {
 	}
 }
 
+func (c *Config) setDefaults() {
+	d := DefaultConfig()
+	c.MaxAttempts = cmp.Or(c.MaxAttempts, d.MaxAttempts)
+	c.BackoffMax = cmp.Or(c.BackoffMax, max(d.BackoffMax, c.BackoffMin))
+	c.BackoffMin = cmp.Or(c.BackoffMin, min(d.BackoffMin, c.BackoffMax))
+	c.DialTimeout = cmp.Or(c.DialTimeout, d.DialTimeout)
+}
+
 // Validate reports all invalid fields.
-func (c *Config) Validate() error {
+func (c Config) Validate() error {
+	c.setDefaults()
 	var errs []error
 	if len(c.Addresses) == 0 {
 		errs = append(errs, errors.New("Addresses: at least one is needed"))
@@ -113,7 +122,7 @@ func parseAddress(address string) (*url.URL, error) {
 
 // transport returns a transport with a large idle pool. Its idle timeout is shorter
 // than a node's, so the client always closes first.
-func (c *Config) transport(host string) *http.Transport {
+func (c *Config) transport(host string, maxConns int) *http.Transport {
 	return &http.Transport{
 		DialContext:           (&net.Dialer{Timeout: c.DialTimeout, KeepAlive: 15 * time.Second}).DialContext,
 		TLSClientConfig:       c.tlsFor(host),
@@ -121,7 +130,7 @@ func (c *Config) transport(host string) *http.Transport {
 		ExpectContinueTimeout: c.DialTimeout,
 		// 1,024 callers may each keep one connection to each node.
 		MaxIdleConnsPerHost: 1024,
-		MaxConnsPerHost:     c.MaxConns,
+		MaxConnsPerHost:     maxConns,
 		IdleConnTimeout:     45 * time.Second,
 		DisableCompression:  true,
 		// Safe retries depend on knowing whether the request's last byte was written.

@@ -1,5 +1,8 @@
 // Package client is an HTTP client for a Covey cluster. It takes the addresses of
-// several nodes and works as long as one of them responds.
+// several nodes and works as long as one of them responds. It skips a node that has failed or
+// gone silent, until a probe in the background succeeds.
+//
+// It covers the whole API. A program that only calls functions needs just [github.com/covey-dev/covey/node/client/caller].
 //
 // Retries reuse the request ID. A call that is known not to have started is retried on
 // another node. If the outcome is unknown, because the connection broke after the

@@ -37,10 +37,7 @@ func Example() {
 	stopped.Close()
 	defer running.Close()
 
-	cfg := client.DefaultConfig()
-	cfg.Addresses = []string{stopped.URL, running.URL}
-	cfg.Token = "the output of covey token print"
-	c, err := client.New(cfg)
+	c, err := client.New(client.Config{Addresses: []string{stopped.URL, running.URL}, Token: "the output of covey token print"})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -58,10 +55,7 @@ func Example() {
 func ExampleClient_Invoke_errors() {
 	node := startNode()
 	defer node.Close()
-	cfg := client.DefaultConfig()
-	cfg.Addresses = []string{node.URL}
-	cfg.Token = "the output of covey token print"
-	c, err := client.New(cfg)
+	c, err := client.New(client.Config{Addresses: []string{node.URL}, Token: "the output of covey token print"})
 	if err != nil {
 		log.Fatal(err)
 	}

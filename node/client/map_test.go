@@ -655,7 +655,7 @@ func TestUploadWaitsWhileItsNodeAnswersOthers(t *testing.T) {
 		var uploads, probes atomic.Int64
 		stored := make(chan struct{})
 		slow := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if r.URL.Path != "/livez" {
+			if r.Method != http.MethodGet {
 				uploads.Add(1)
 				_, _ = io.Copy(io.Discard, r.Body)
 			} else if !frozen {
@@ -670,7 +670,11 @@ func TestUploadWaitsWhileItsNodeAnswersOthers(t *testing.T) {
 			}
 		})
 		var others atomic.Int64
-		c := mapper(t, time.Second, slow, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { others.Add(1) }))
+		c := mapper(t, time.Second, slow, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			if r.Method != http.MethodGet {
+				others.Add(1)
+			}
+		}))
 		open := func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(make([]byte, 1<<20))), nil }
 		err := c.PutObject(t.Context(), "default", "b", "k", "", open, 1<<20)
 		if err != nil || uploads.Load() != 1 || frozen != (others.Load() == 1) {

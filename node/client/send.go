@@ -11,7 +11,6 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptrace"
-	"os"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -70,7 +69,7 @@ func (c *Client) do(ctx context.Context, req *request, consume func(*http.Respon
 			return nil
 		}
 		tried = append(tried, ep)
-		if len(tried) == len(c.endpoints) {
+		if len(tried) == len(c.endpoints()) {
 			tried = nil
 		}
 		answer := new(Error) // stays empty if no node has answered
@@ -82,7 +81,7 @@ func (c *Client) do(ctx context.Context, req *request, consume func(*http.Respon
 			again = true
 			wait = answer.RetryAfter
 			// A draining node will soon close its connections, even with requests in transit.
-			if answer.Code == wire.CodeDraining && len(c.endpoints) > 1 {
+			if answer.Code == wire.CodeDraining && len(c.endpoints()) > 1 {
 				ep.markFailed()
 				wait = 0 // Retry-After applies only to the draining node
 			}
@@ -95,7 +94,7 @@ func (c *Client) do(ctx context.Context, req *request, consume func(*http.Respon
 			return &UnknownOutcomeError{RequestID: req.id, Err: lost}
 		case final:
 		}
-		triedAll := attempt >= len(c.endpoints)
+		triedAll := attempt >= len(c.endpoints())
 		// A node without a quorum has already waited for an election, so only others are worth trying.
 		lasting := answer.Code == wire.CodeNoQuorum || untrusted(err)
 		if lasting && triedAll || ctx.Err() != nil {
@@ -170,7 +169,8 @@ func (c *Client) attempt(ctx context.Context, ep *endpoint, req *request, repeat
 	// the full body and cannot have started the function.
 	var written atomic.Bool
 	var withheld *withheldBody // nil unless the body waits for 100 Continue
-	trace := &httptrace.ClientTrace{WroteRequest: func(info httptrace.WroteRequestInfo) {
+	var connected atomic.Bool
+	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }, WroteRequest: func(info httptrace.WroteRequestInfo) {
 		if info.Err == nil && (withheld == nil || withheld.read.Load()) {
 			written.Store(true)
 		}
@@ -186,22 +186,26 @@ func (c *Client) attempt(ctx context.Context, ep *endpoint, req *request, repeat
 		hreq.Body = withheld
 		hreq.GetBody = nil // its copy would go unnoticed
 	}
-	resp, err := ep.send(hreq, c.cfg.ResponseTimeout, cancel)
+	large := hreq.ContentLength < 0 || hreq.ContentLength >= largeUpload
+	overdue := time.AfterFunc(probeEvery, func() {
+		if req.invocation || hreq.ContentLength >= 0 && hreq.ContentLength < largeTransfer { // an upload may fill the link, and delay the probe
+			c.check(ep)
+		}
+	})
+	slow := func() bool { return large || req.invocation || c.cfg.MaxConns > 0 && !connected.Load() }
+	resp, err := ep.send(hreq, slow, c.cfg.ResponseTimeout, cancel)
+	overdue.Stop()
 	if err != nil {
-		switch {
-		case ctx.Err() != nil:
-		case c.cfg.ResponseTimeout > 0 && (os.IsTimeout(err) || errors.Is(context.Cause(sending), errSilent)):
-			ep.markSilent()
-		default:
+		if ctx.Err() == nil {
 			ep.markFailed()
+		} else { // the node may be innocent
+			c.check(ep)
 		}
 		cause := cmp.Or(errors.Unwrap(err), err) // without the method and URL that net/http adds
 		return &sendError{started: written.Load(), err: fmt.Errorf("%s %s: %w", req.method, ep.prefix+req.path, cause)}
 	}
 	defer resp.Body.Close()
-	if c.cfg.ResponseTimeout > 0 {
-		ep.heard.Store(new(time.Now()))
-	}
+	ep.heard.Store(new(time.Now()))
 	if !resp.Close { // a node that is shutting down sends Connection: close
 		ep.markWorking()
 	}
@@ -283,7 +287,7 @@ func (c *Client) build(ctx context.Context, ep *endpoint, req *request, repeated
 // expire first.
 func (c *Client) waitToRetry(ctx context.Context, attempt int, atLeast time.Duration) bool {
 	wait := atLeast
-	if rounds := attempt / len(c.endpoints); rounds > 0 {
+	if rounds := attempt / len(c.endpoints()); rounds > 0 {
 		wait = max(wait, backoff(c.cfg.BackoffMin, c.cfg.BackoffMax, rounds-1))
 	}
 	if wait == 0 {

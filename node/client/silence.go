@@ -16,7 +16,7 @@ import (
 const (
 	// largeUpload is the size from which a node may need long to store a request's body.
 	largeUpload = 32 << 10
-	// longestSilence ends even such a request, because behind a load balancer another node may answer for a frozen one.
+	// longestSilence ends even a slow request, because behind a load balancer another node may answer for a frozen one.
 	longestSilence = time.Hour
 )
 
@@ -36,7 +36,8 @@ func (b watchedBody) Read(p []byte) (int, error) {
 }
 
 // send returns a response's header. If timeout is not 0, it calls cancel once the request has stood still for that long.
-func (e *endpoint) send(req *http.Request, timeout time.Duration, cancel context.CancelCauseFunc) (*http.Response, error) {
+// A slow request may wait on while the node answers others.
+func (e *endpoint) send(req *http.Request, slow func() bool, timeout time.Duration, cancel context.CancelCauseFunc) (*http.Response, error) {
 	if timeout == 0 {
 		return e.http.Do(req)
 	}
@@ -45,7 +46,6 @@ func (e *endpoint) send(req *http.Request, timeout time.Duration, cancel context
 	if req.Body != nil && req.Body != http.NoBody {
 		req.Body = watchedBody{req.Body, &moved}
 	}
-	large := req.ContentLength < 0 || req.ContentLength >= largeUpload
 	waiting, stop := context.WithCancel(context.Background()) // without the request's trace
 	var watching sync.WaitGroup
 	defer watching.Wait()
@@ -57,8 +57,8 @@ func (e *endpoint) send(req *http.Request, timeout time.Duration, cancel context
 				continue
 			}
 			wait = timeout / 2
-			storing := large && silence < longestSilence && e.alive(waiting, timeout/2)
-			if !storing && waiting.Err() == nil && time.Since(*moved.Load()) >= timeout {
+			working := slow() && silence < longestSilence && e.alive(waiting, timeout/2)
+			if !working && waiting.Err() == nil && time.Since(*moved.Load()) >= timeout {
 				cancel(errSilent)
 				return
 			}
@@ -72,8 +72,7 @@ func (e *endpoint) alive(ctx context.Context, timeout time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
-		heard := e.heard.Load()
-		if heard != nil && time.Since(*heard) < timeout || e.answers(ctx, timeout) {
+		if e.heardWithin(timeout) || e.answers(ctx, "/livez", timeout) {
 			return true
 		}
 		if !sleep(ctx, timeout/20) {
@@ -82,18 +81,18 @@ func (e *endpoint) alive(ctx context.Context, timeout time.Duration) bool {
 	}
 }
 
-// answers reports whether the node responds to a request that takes no time.
-func (e *endpoint) answers(ctx context.Context, timeout time.Duration) bool {
+// answers reports whether the node responds with 200 to a request that takes no time.
+func (e *endpoint) answers(ctx context.Context, path string, timeout time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	trace := &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
 		e.local.Store(hostOf(info.Conn.LocalAddr()) == hostOf(info.Conn.RemoteAddr()))
 	}}
-	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, trace), http.MethodGet, e.prefix+"/livez", nil)
+	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, trace), http.MethodGet, e.prefix+path, nil)
 	if err != nil {
 		return false
 	}
-	resp, err := e.http.Do(req)
+	resp, err := e.probe.Do(req)
 	if err != nil {
 		return false
 	}

@@ -54,7 +54,7 @@ func newSpread(c *Client) *spread {
 	var ctx context.Context
 	ctx, s.stop = context.WithCancel(context.Background())
 	s.probe = sync.OnceFunc(func() {
-		endpoints := c.endpoints[:min(len(c.endpoints), maxSpread)]
+		endpoints := c.endpoints()[:min(len(c.endpoints()), maxSpread)]
 		answered := make(chan struct{}, len(endpoints)) // no probe blocks
 		for _, e := range endpoints {
 			s.probing.Go(func() {
@@ -77,7 +77,7 @@ func newSpread(c *Client) *spread {
 func (s *spread) measure(ctx context.Context, p *path) {
 	for i := range probes {
 		began := time.Now()
-		if !p.answers(ctx, probeTimeout) {
+		if !p.answers(ctx, "/livez", probeTimeout) {
 			return
 		}
 		s.mu.Lock()
@@ -97,12 +97,17 @@ func (s *spread) close() {
 
 // route returns a context whose requests try the best node first. done takes the bytes that have moved.
 func (s *spread) route(ctx context.Context) (_ context.Context, done func(bytes int64)) {
-	if len(s.client.endpoints) > 1 {
+	if len(s.client.endpoints()) > 1 {
 		s.probe()
 	}
 	began := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	for _, p := range s.paths {
+		if p.skipped() {
+			s.client.check(p.endpoint)
+		}
+	}
 	p := bestPath(s.paths, began)
 	if p == nil {
 		return ctx, func(int64) {}
@@ -124,7 +129,7 @@ func (s *spread) route(ctx context.Context) (_ context.Context, done func(bytes 
 // bestPath returns the least busy of the paths that are neither far nor slow. It returns nil if there is none,
 // or if a node is on this machine. That one has the same link, and may have the data.
 func bestPath(paths []*path, now time.Time) (best *path) {
-	paths = slices.DeleteFunc(slices.Clone(paths), func(p *path) bool { return p.avoided(now) })
+	paths = slices.DeleteFunc(slices.Clone(paths), func(p *path) bool { return p.skipped() })
 	nearest := probeTimeout
 	for _, p := range paths {
 		if p.local.Load() {

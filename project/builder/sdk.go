@@ -8,6 +8,7 @@ import (
 
 	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/internal/language"
+	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/grpcplugin"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
@@ -19,7 +20,7 @@ import (
 // SDKDir is where a project keeps its copy of the SDK. It is never packaged.
 const SDKDir = ".covey/sdk"
 
-// sdkModule is the go.mod of a copy. Only gRPC plugins use its requirements; without them, Go would
+// sdkModule is the go.mod of a copy. Only gRPC plugins and the client use its requirements; without them, Go would
 // choose go-plugin's older gRPC, which cannot compile our stubs. A test compares them with our own.
 const sdkModule = "module " + coveyModule + `
 
@@ -34,6 +35,7 @@ require (
 	github.com/mattn/go-colorable v0.1.15
 	github.com/mattn/go-isatty v0.0.22
 	github.com/oklog/run v1.1.0
+	github.com/oklog/ulid/v2 v2.1.2
 	golang.org/x/net v0.60.0
 	golang.org/x/sys v0.49.0
 	golang.org/x/text v0.43.0
@@ -78,13 +80,14 @@ type sdkPart struct {
 	files fs.FS
 }
 
-// sdkParts returns the files of a language's SDK, or nil if it has none. Go's come from three
+// sdkParts returns the files of a language's SDK, or nil if it has none. Go's come from four
 // modules. The copy joins them, so that a project needs one replace line.
 func sdkParts(lang string) []sdkPart {
 	switch lang {
 	case language.Go:
 		return []sdkPart{
 			{"plugins/grpcplugin", grpcplugin.SourceCode()},
+			{"node/client", client.SourceCode()},
 			{"plugins/frame", frame.SourceCode()},
 			{"plugins/sdk/go", covey.SourceCode()},
 		}

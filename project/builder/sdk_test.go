@@ -1,9 +1,14 @@
 package builder
 
 import (
+	"io"
 	"os/exec"
+	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestGoSDKRequiresTheModulesThatItIsTestedWith(t *testing.T) {
@@ -17,5 +22,31 @@ func TestGoSDKRequiresTheModulesThatItIsTestedWith(t *testing.T) {
 		if !strings.Contains(sdkModule, module) {
 			t.Fatalf("sdkModule lacks %s", module)
 		}
+	}
+}
+
+func TestIntegrationWorkspaceNeedsNoCopyOfTheSDK(t *testing.T) {
+	testenv.Slow(t)
+	t.Setenv("GOWORK", "")
+	t.Setenv("GOPROXY", "off")
+	root := testenv.Tree(t, map[string]string{
+		"go.work": "go 1.25\nuse ./echo\n", "echo/go.mod": "module echo\ngo 1.25\n",
+		"echo/main.go": `package main; import covey "` + goSDKModule + `"; func main() { covey.Serve(nil) }`,
+	})
+	if err := compile(t.Context(), root+"/echo", t.TempDir()+"/out", wire.Platform{OS: "linux", Arch: runtime.GOARCH}, Options{Output: io.Discard}); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestIntegrationBuildThatNeedsCgoSaysSo(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	dir := testenv.Tree(t, map[string]string{
+		"go.mod": "module f\ngo 1.26.0\n", "main.go": `package main; import "f/vips"; func main() { vips.Resize() }`,
+		"vips/vips.go": "package vips\nimport \"C\"\nfunc Resize() {}",
+	})
+	err := compile(t.Context(), dir, t.TempDir()+"/out", wire.Platform{OS: "linux", Arch: runtime.GOARCH}, Options{Output: io.Discard})
+	if err == nil || !strings.Contains(err.Error(), "without cgo, which f/vips needs") {
+		t.Errorf("got %v", err)
 	}
 }

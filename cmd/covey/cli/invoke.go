@@ -186,6 +186,9 @@ func (g invocationCommands) invokeAsync(ctx context.Context, c *client.Client, c
 		return fmt.Errorf("invoke %s/%s: %w", call.App, call.Function, err)
 	}
 	id := accepted.ID
+	if accepted.Duplicate {
+		g.say("note: an earlier call had this key, so this one will not run; that call's status is %s", cmp.Or(accepted.Status, "unknown"))
+	}
 	call.Execution = accepted.Execution
 	if call.Execution != "" {
 		id = call.Execution

@@ -68,8 +68,11 @@ func (s *Server) invoke(ctx context.Context, r *request) (*plugins.HostReply, er
 
 // submit enqueues an asynchronous invocation.
 func (s *Server) submit(ctx context.Context, r *request) (*plugins.HostReply, error) {
-	req := requestOf(r)
-	id, err := s.cfg.Calls.Accept(ctx, &dispatch.Submission{Call: *req, Dedup: r.options[frame.OptionDedup]})
+	delay, err := r.millis(frame.OptionDelay, 0)
+	if err != nil {
+		return nil, err
+	}
+	id, err := s.cfg.Calls.Accept(ctx, &dispatch.Submission{Call: *requestOf(r), Delay: delay, Dedup: r.options[frame.OptionDedup]})
 	if err != nil {
 		return nil, err
 	}

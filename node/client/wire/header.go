@@ -35,6 +35,8 @@ const (
 	// HeaderAsync, set to "true", makes the call asynchronous: the node responds with
 	// 202 once it is stored. See [Accepted].
 	HeaderAsync = "X-Covey-Async"
+	// HeaderDelay postpones an asynchronous call by so many milliseconds, up to seven days.
+	HeaderDelay = "X-Covey-Delay-Ms"
 	// HeaderOnce, set to "true", gives a queued asynchronous call one attempt, which must begin
 	// within a minute. The call leaves no dead letter.
 	HeaderOnce = "X-Covey-Once"

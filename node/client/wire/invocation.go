@@ -12,6 +12,10 @@ type Accepted struct {
 	ID string `json:"id"`
 	// Execution names the execution that a call of a durable function has started. Such a call has no status of its own.
 	Execution string `json:"execution,omitempty"`
+	// Duplicate means that an earlier call had the same idempotency key, so this one will not run.
+	// Status is then the state of that call, unless the node could not read it.
+	Duplicate bool   `json:"duplicate,omitempty"`
+	Status    string `json:"status,omitempty" enum:"waiting,running,succeeded,failed,cancelled"`
 }
 
 // The states of an asynchronous call.

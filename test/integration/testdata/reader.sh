@@ -83,6 +83,14 @@ docker_hub() {
 # The module cache has all others.
 offline_modules() { go() { if [ "$*" = "mod tidy" ]; then command go mod tidy -e; else command go "$@"; fi; }; }
 
+# postgres starts a database on the usual port, and sets DATABASE_URL.
+postgres() {
+	local bin=$(ls -d /usr/lib/postgresql/*/bin | tail -n 1) as='setpriv --reuid 65534 --regid 65534 --clear-groups'
+	background unshare -m sh -c "mount -t tmpfs tmpfs /mnt && cd /mnt && $as $bin/initdb -D data -U shop --no-sync --no-locale && exec $as $bin/postgres -D data -k /mnt"
+	printed 'ready to accept'
+	export DATABASE_URL=postgres://shop@127.0.0.1:5432/postgres PATH=$PATH:$bin
+}
+
 # machine N moves to another machine, with its own address and data directory.
 machine() {
 	unset COVEY_ADDR COVEY_TOKEN

@@ -1,0 +1,138 @@
+package caller
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+const (
+	defaultMaxConns = 1024
+	// silenceLimit is when a request gives up on a node that answers nothing. It outlasts an election.
+	silenceLimit = 10 * time.Second
+)
+
+// Config says how to reach a cluster. Only Addresses and Token are required.
+type Config struct {
+	// Addresses are those of one or more nodes, as "host:port" or as URLs.
+	Addresses []string
+	// Token needs the scope invoke. It also identifies the cluster's certificates.
+	Token string
+	// MaxConns limits the connections to each node, and so the calls in flight there. Others wait. The default is 1,024.
+	MaxConns int
+}
+
+// Client holds the connections to a cluster. Create one, and share it.
+type Client struct{ api *client.Client }
+
+// New returns a client. It opens no connection until it is used.
+func New(cfg Config) (*Client, error) {
+	api, err := client.New(client.Config{
+		Addresses: cfg.Addresses, Token: cfg.Token, MaxConns: cmp.Or(cfg.MaxConns, defaultMaxConns), ResponseTimeout: silenceLimit,
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &Client{api}, nil
+}
+
+// Discover learns the cluster's other nodes, which the client uses while all configured ones fail.
+// Call it at the start, and again to learn of new nodes. The token also needs the scope read.
+func (c *Client) Discover(ctx context.Context) error {
+	if err := c.api.Discover(ctx); err != nil {
+		return fmt.Errorf("discover nodes: %w", err)
+	}
+	return nil
+}
+
+// Close closes idle connections. It does not interrupt calls.
+func (c *Client) Close() { c.api.Close() }
+
+// remote is the backend of a function in a cluster.
+type remote struct {
+	api                      *client.Client
+	app, function, qualifier string
+}
+
+func newRemote(c *Client, name string) *remote {
+	r := &remote{api: c.api}
+	if app, rest, ok := strings.Cut(name, "/"); ok {
+		r.app, name = app, rest
+	}
+	r.function, r.qualifier, _ = strings.Cut(name, ":")
+	return r
+}
+
+func (r *remote) call(input []byte, o options) *client.Call {
+	return &client.Call{App: r.app, Function: r.function, Qualifier: r.qualifier, Body: input, Key: o.key}
+}
+
+func (r *remote) invoke(ctx context.Context, input []byte, o options) ([]byte, error) {
+	reply, err := r.api.Invoke(ctx, r.call(input, o))
+	if err != nil {
+		return nil, translate(err)
+	}
+	return reply.Body, statusError(reply.Status, reply.Body)
+}
+
+func (r *remote) submit(ctx context.Context, input []byte, o options) (Receipt, error) {
+	accepted, err := r.api.Submit(ctx, r.call(input, o), client.AsyncOptions{Key: o.dedup, Delay: o.delay})
+	if accepted.Execution != "" {
+		return Receipt{Execution: accepted.Execution}, nil
+	}
+	return Receipt{ID: accepted.ID, Duplicate: accepted.Duplicate, Status: accepted.Status}, translate(err)
+}
+
+func (r *remote) wait(ctx context.Context, id string) ([]byte, error) {
+	call, err := r.api.WaitInvocation(ctx, r.app, id)
+	if err != nil {
+		return nil, err
+	}
+	switch call.Status {
+	case wire.InvocationCancelled:
+		return nil, ErrCancelled
+	case wire.InvocationFailed:
+		var failure wire.FunctionError
+		if json.Unmarshal(call.Error, &failure) != nil { // it crashed, timed out or expired
+			return nil, fmt.Errorf("%w: %s", ErrFailed, call.Reason)
+		}
+		return nil, fmt.Errorf("%w: %w", ErrFailed, &Error{Type: failure.Type, Message: failure.Message})
+	}
+	var output bytes.Buffer
+	if err := r.api.InvocationResult(ctx, r.app, id, &output); err != nil {
+		return nil, err
+	}
+	return output.Bytes(), statusError(call.HTTPStatus, output.Bytes())
+}
+
+func (r *remote) cancel(ctx context.Context, id string) error {
+	return r.api.CancelInvocation(ctx, r.app, id)
+}
+
+// translate makes an error of package client match this package's.
+func translate(err error) error {
+	if errors.As(err, new(*client.UnknownOutcomeError)) {
+		return fmt.Errorf("%w: %w", ErrUnknownOutcome, err)
+	}
+	if answer, ok := errors.AsType[*client.Error](err); ok && answer.Problem.Error != nil {
+		return &Error{Type: answer.Problem.Error.Type, Message: answer.Problem.Error.Message}
+	}
+	return err
+}
+
+// statusError keeps a caller from taking the body of an error status for a result, as in calls between functions.
+func statusError(status int, body []byte) error {
+	if status < http.StatusMultipleChoices {
+		return nil
+	}
+	return &Error{Type: fmt.Sprint("HTTP", status), Message: cmp.Or(fmt.Sprintf("%.1000s", body), http.StatusText(status))}
+}

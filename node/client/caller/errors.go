@@ -1,0 +1,41 @@
+package caller
+
+import (
+	"errors"
+
+	"github.com/covey-dev/covey/node/client"
+)
+
+// Match these with errors.Is.
+var (
+	// ErrUnknownOutcome means that the answer was lost, so the call may have run or been stored.
+	// Repeat it only if that is harmless, for example with the same [WithDedup].
+	ErrUnknownOutcome = errors.New("no answer")
+	// ErrFailed means that a submitted call has failed for good. If its function returned an error, that is an [*Error] too.
+	ErrFailed = errors.New("the call has failed")
+	// ErrCancelled means that a submitted call has been cancelled.
+	ErrCancelled = errors.New("the call was cancelled")
+	// ErrTimeout means that the function ran out of time.
+	ErrTimeout = client.ErrTimeout
+	// ErrBusy means that a limit refused the call. Try again later.
+	ErrBusy = client.ErrBusy
+	// ErrUnavailable means that no node could serve the request. Try again later.
+	ErrUnavailable = client.ErrUnavailable
+	// ErrNotFound means that there is no such function or call. Covey keeps a result for a day.
+	ErrNotFound = client.ErrNotFound
+	// ErrDenied means that the token is invalid, or does not allow the request.
+	ErrDenied = client.ErrDenied
+)
+
+var errNoID = errors.New("the ID is empty; a durable function has an execution instead, see `covey execution`")
+
+// Error is an error that a function has returned. Type is what it passed to covey.Errorf, or such as "HTTP404" for an error status.
+type Error struct{ Type, Message string }
+
+// Error returns the type and the message.
+func (e *Error) Error() string {
+	if e.Type == "" {
+		return e.Message
+	}
+	return e.Type + ": " + e.Message
+}

@@ -1,0 +1,108 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// silentNetwork answers for all hosts, except for "b" while silent is set. A call of the function "slow" takes a minute.
+type silentNetwork struct {
+	silent atomic.Bool
+	toB    atomic.Int64 // calls
+}
+
+func (n *silentNetwork) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.URL.Host == "b" && r.Method == http.MethodPost {
+		n.toB.Add(1)
+	}
+	var takes time.Duration
+	switch {
+	case r.URL.Host == "b" && n.silent.Load():
+		takes = 24 * time.Hour
+	case r.URL.Path == functionPath("default", "slow", "invocations"):
+		takes = time.Minute
+	}
+	if takes > 0 && !sleep(r.Context(), takes) {
+		return nil, context.Cause(r.Context())
+	}
+	w := httptest.NewRecorder()
+	w.Header().Set(wire.HeaderRequestID, "r")
+	if r.URL.Path == "/v1/endpoints" {
+		_, _ = w.WriteString(`{"items": [{"url": "https://a"}, {"url": "https://b"}]}`)
+	}
+	return w.Result(), nil
+}
+
+func onSilentNetwork(t *testing.T, cfg Config, test func(*testing.T, *Client, *silentNetwork)) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // see testenv.FakeTime; the tests are therefore not parallel
+	synctest.Test(t, func(t *testing.T) {
+		network := new(silentNetwork)
+		cfg.Transport = network
+		c, err := New(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		test(t, c, network)
+	})
+}
+
+func TestSilentNodeIsSkippedUntilAProbeSucceeds(t *testing.T) {
+	for _, deadline := range []time.Duration{200 * time.Millisecond, time.Second, time.Hour} {
+		onSilentNetwork(t, Config{Addresses: []string{"a", "b", "c"}}, func(t *testing.T, c *Client, network *silentNetwork) {
+			var calls sync.WaitGroup
+			defer calls.Wait()
+			callsToB := func(d time.Duration) int64 {
+				network.toB.Store(0)
+				for range d / (100 * time.Millisecond) {
+					calls.Go(func() {
+						ctx, cancel := context.WithTimeout(t.Context(), deadline)
+						defer cancel()
+						_, _ = c.Invoke(ctx, &Call{Function: "f"})
+					})
+					time.Sleep(100 * time.Millisecond)
+				}
+				return network.toB.Load()
+			}
+			callsToB(time.Second)
+			network.silent.Store(true)
+			callsToB(4 * time.Second)
+			if n := callsToB(2 * time.Minute); n > 0 {
+				t.Errorf("with a deadline of %v, %d calls went to the silent node", deadline, n)
+			}
+			network.silent.Store(false)
+			if callsToB(4*time.Second) == 0 {
+				t.Error("the node gets no calls after its return")
+			}
+		})
+	}
+}
+
+func TestResponseTimeoutSparesALongCallOnALivingNode(t *testing.T) {
+	onSilentNetwork(t, Config{Addresses: []string{"a"}, ResponseTimeout: 10 * time.Second, MaxAttempts: 1}, func(t *testing.T, c *Client, _ *silentNetwork) {
+		if _, err := c.Invoke(t.Context(), &Call{Function: "slow"}); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestDiscoveredNodeTakesOver(t *testing.T) {
+	onSilentNetwork(t, Config{Addresses: []string{"b"}, ResponseTimeout: 10 * time.Second}, func(t *testing.T, c *Client, network *silentNetwork) {
+		if err := c.Discover(t.Context()); err != nil || len(c.Addresses()) != 2 {
+			t.Fatal(c.Addresses(), err)
+		}
+		network.silent.Store(true)
+		if _, err := c.Invoke(t.Context(), &Call{Function: "f"}); err != nil {
+			t.Error(err)
+		}
+	})
+}
