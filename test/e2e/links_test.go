@@ -264,7 +264,7 @@ func jobBehindAFullLine(t *testing.T, length time.Duration) {
 	l.Rented(1, lab.LAN, modem)
 	size := int64(length/2/lab.OnWire(mib, 10)) * mib
 	l.Program("task", "cat; echo", lab.OnRented+"job: true\ntimeout: 1h\n")
-	l.Program("other", fmt.Sprintf("head -c %d /dev/urandom", size/4), lab.OnRented+"timeout: 1h\n")
+	l.Program("other", fmt.Sprintf("head -c %d /dev/urandom", size/4), lab.OnRented+"job: true\ntimeout: 1h\n")
 	l.FillBucket(l.RandomFiles(1, size), "in/")
 	var other errgroup.Group
 	small := l.RandomFiles(3, 1)

@@ -91,6 +91,7 @@ func unrepeated() []string {
 		"POST ~/functions/{name}/inspection", "POST ~/invocations/lookup", "POST ~/invocations/release", "POST ~/tables/{table}/import/check",
 		// These change something that already counts, within a fixed size.
 		"POST ~/sources/{kind}/{source}/receive", "POST ~/sources/{kind}/{source}/settle", "POST ~/backlog/{waiting}/{queue}/redrive",
+		"POST ~/backlog/{waiting}/{queue}/retry",
 		"POST ~/connections/{connection}/pause", "POST ~/connections/{connection}/resume", "PUT /v1/domains/{domain}/certificate",
 		"sqs ReceiveMessage", "sqs ChangeMessageVisibility", "sqs ChangeMessageVisibilityBatch", "sqs SetQueueAttributes",
 		"s3 PutBucketCors", "s3 CompleteMultipartUpload",
