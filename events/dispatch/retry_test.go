@@ -6,6 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -54,4 +56,21 @@ func TestAttemptsDependOnHowACallFails(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestDelayDoesNotCountTowardsMaxAge(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
+		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) { return new(plugins.Result), nil }
+		c := &Submission{Delay: 2 * b.rule.Retry.MaxAge}
+		c.RequestID = "r1"
+		_, err := b.Append(t.Context(), &eventspb.Append{Queue: "async/default/f", Message: events.Encode(c.Message(time.Now())), DelayMs: c.Delay.Milliseconds()})
+		if err != nil || c.Delay == 0 {
+			t.Fatal(c.Delay, err)
+		}
+		time.Sleep(c.Delay + time.Minute)
+		synctest.Wait()
+		if r := b.result(t, "r1"); r.Status != StatusSucceeded {
+			t.Errorf("the result is %+v", r)
+		}
+	})
 }
