@@ -28,6 +28,10 @@ func floodInput(n uint32) []byte {
 
 // deployFlood deploys the function of [cluster.flood].
 func (c *cluster) deployFlood(cl *client.Client) {
+	// On these small disks, the default quota of 16 MiB would not hold the inputs and results that are in flight.
+	if err := cl.PutLimits(c.t.Context(), "default", wire.Limits{MaxStorageBytes: 256 << 20}, 0); err != nil {
+		c.t.Fatal(err)
+	}
 	nodetest.Deploy(c.t, cl, "flood", filepath.Join(c.bin, "echo"), wire.FunctionSpec{Concurrency: 4})
 }
 

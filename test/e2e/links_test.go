@@ -263,7 +263,8 @@ func jobBehindAFullLine(t *testing.T, length time.Duration) {
 	modem := l.Host("modem", lab.Link{Up: 10, RoundTrip: 30 * time.Millisecond, Queue: 200 * time.Millisecond}, nil)
 	l.Rented(1, lab.LAN, modem)
 	size := int64(length/2/lab.OnWire(mib, 10)) * mib
-	l.Program("task", "cat; echo", lab.OnRented+"job: true\ntimeout: 1h\n")
+	// A result that repeats its input would not travel, because the servers have its pieces.
+	l.Program("task", fmt.Sprintf("cat >/dev/null; head -c %d /dev/urandom", size), lab.OnRented+"job: true\ntimeout: 1h\n")
 	l.Program("other", fmt.Sprintf("head -c %d /dev/urandom", size/4), lab.OnRented+"job: true\ntimeout: 1h\n")
 	l.FillBucket(l.RandomFiles(1, size), "in/")
 	var other errgroup.Group
