@@ -4,7 +4,6 @@ package runtimesdk
 
 import (
 	"context"
-	"errors"
 	"io"
 	"time"
 
@@ -75,8 +74,8 @@ func LargeOutput(ctx context.Context) (large bool) {
 // HostCall makes an arbitrary host call on behalf of the call in ctx.
 func HostCall(ctx context.Context, request *frame.HostRequest, payload []byte) ([]byte, frame.HostResult, error) {
 	c := callOf(ctx)
-	if c == nil {
-		return nil, frame.HostResult{}, errors.New("the context does not belong to a call")
+	if c == nil { // ctx may still have a test's platform
+		c = callOf(covey.NewContext(ctx, covey.Invocation{}))
 	}
 	return c.HostCall(ctx, request, payload)
 }
