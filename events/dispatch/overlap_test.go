@@ -149,8 +149,9 @@ func TestNodeStopsLeasingWhileTooManyResultsWait(t *testing.T) {
 			b.call(t, fmt.Sprint("r", i), nil)
 		}
 		time.Sleep(time.Minute)
-		if got, want := int(finished.Load()), storingBytes/len(body)+1; got != want {
-			t.Errorf("%d results wait to be stored, want %d", got, want)
+		// The node leases one call ahead. If it has got that before the last result, the call still runs.
+		if got, want := int(finished.Load()), storingBytes/len(body)+1; got != want && got != want+1 {
+			t.Errorf("%d results wait to be stored, want %d or one more", got, want)
 		}
 	})
 }
