@@ -15,7 +15,7 @@ import (
 const (
 	// hedgeAfter is how long a write stands still before it tries another owner as well. It then waits twice as long.
 	hedgeAfter = 2 * time.Second
-	// attempts limits how often a write asks each node. A patient one goes on until nothing has moved for patientFor.
+	// attempts limits how often each node may fail a write. A patient one goes on until nothing has moved for patientFor.
 	attempts, patientFor = 3, 90 * time.Second
 	// yieldAfter is how long a write stands still before it passes its turn on.
 	yieldAfter = 5 * time.Second
@@ -51,9 +51,10 @@ type chain struct {
 	holders []string
 	// source is the node from which the next owner reads.
 	source string
-	// failures counts by node, and causes has the last error of each.
-	failures map[string]int
-	causes   []error
+	// tries counts each node's hops that have made no replica, and failures those among them that were neither refused
+	// as busy nor overtaken. causes has the last error of each node.
+	tries, failures map[string]int
+	causes          []error
 	// patience is how long a hop may stand still before the next hedge. moved is when the write began, or last made progress.
 	patience time.Duration
 	moved    time.Time
@@ -81,7 +82,7 @@ var errOvertaken = errors.New("another owner is quicker")
 func replicate(ctx context.Context, s *Store, d Digest, size int64, noSpace error) error {
 	c := &chain{
 		store: s, digest: d, size: size, noSpace: noSpace, patient: ctx.Value(patientKey{}) != nil, events: make(chan func()),
-		waiting: s.aliveFirst(s.staying(d)), source: s.cfg.Self, failures: map[string]int{}, patience: hedgeAfter,
+		waiting: s.aliveFirst(s.staying(d)), source: s.cfg.Self, tries: map[string]int{}, failures: map[string]int{}, patience: hedgeAfter,
 	}
 	if len(c.waiting) == 0 && !s.cfg.CacheOnly {
 		c.waiting = []string{s.cfg.Self} // not yet a member: a cluster of one
@@ -203,12 +204,13 @@ func (c *chain) countSelf() {
 	c.holders = append(c.holders, c.store.cfg.Self)
 }
 
-// choices returns the best owners for the next hop: those that are up, and in a zone without a replica.
+// choices returns the best owners for the next hop: those that are up, do not keep failing, and are in a zone without a replica.
 func (c *chain) choices() []string {
 	member := c.store.cfg.Member
 	best := c.owners()
 	for _, worse := range []func(string) bool{
 		func(node string) bool { return !member(node).Alive },
+		func(node string) bool { return c.failures[node] >= attempts }, // only a patient write still asks it
 		func(node string) bool {
 			return slices.ContainsFunc(c.holders, func(holder string) bool { return member(holder).Zone == member(node).Zone })
 		},
@@ -235,7 +237,7 @@ func (c *chain) begin(urgent bool) bool {
 	h.to = choices[h.rates.Choose(choices, time.Now())]
 	c.waiting = slices.DeleteFunc(c.waiting, func(node string) bool { return node == h.to })
 	var pause time.Duration
-	if n := c.failures[h.to]; n > 0 {
+	if n := c.tries[h.to]; n > 0 {
 		pause = backoff.Delay(50*time.Millisecond, 3*time.Second, n)
 	}
 	h.moved = time.Now().Add(pause)
@@ -311,7 +313,7 @@ func (c *chain) advance(h *hop, arrived int64) {
 		return outruns && known && c.store.liveRank(node) == 0
 	}
 	dispensable := len(c.holders) < c.need && c.need < ownerCount
-	early := 2*arrived < c.size && c.failures[h.to] == 0
+	early := 2*arrived < c.size && c.tries[h.to] == 0
 	if lengthy && dispensable && early && slices.ContainsFunc(c.owners(), quicker) {
 		h.cancel(errOvertaken)
 	}
@@ -334,7 +336,10 @@ func (c *chain) ended(h *hop, err error) {
 		c.moved = time.Now()
 		return
 	}
-	c.failures[h.to]++
+	c.tries[h.to]++
+	if !errors.Is(err, errOvertaken) && !errors.Is(err, ErrBusy) {
+		c.failures[h.to]++
+	}
 	outage := c.patient && time.Since(c.moved) < patientFor
 	hopeful := c.failures[h.to] < attempts || outage && h.arrived == 0
 	switch {

@@ -317,3 +317,37 @@ func TestPatientWritesHoldUpNoOther(t *testing.T) {
 		patient.Wait()
 	})
 }
+
+func TestBusyOwnerKeepsItsAttempts(t *testing.T) {
+	t.Parallel()
+	testenv.FakeTime(t, func(t *testing.T) {
+		c := newCluster(t, "a", "b")
+		answers := append(slices.Repeat([]error{ErrBusy}, attempts), errDown, nil)
+		c.onCopy = func(string, string) error {
+			err := answers[0]
+			answers = answers[1:]
+			return err
+		}
+		put(t, t.Context(), c.stores["a"], 1)
+	})
+}
+
+func TestPatientWriteLeavesAZoneWhoseOwnerFails(t *testing.T) {
+	t.Parallel()
+	testenv.FakeTime(t, func(t *testing.T) {
+		c := newCluster(t, "a", "b", "c")
+		c.members = map[string]Member{"a": {Zone: "east"}, "b": {Zone: "west"}, "c": {Zone: "east"}}
+		tried := 0
+		c.onCopy = func(to, _ string) error {
+			if to != "b" {
+				return nil
+			}
+			tried++
+			return errors.New("read-only file system")
+		}
+		put(t, Patient(Transient(t.Context())), c.stores["a"], 1)
+		if tried != attempts {
+			t.Errorf("the write asked the broken owner %d times, although another was ready", tried)
+		}
+	})
+}
