@@ -97,7 +97,10 @@ func (p *download) openFirst() error {
 	from := new(source)
 	from.ctx, from.stop = context.WithCancelCause(p.ctx)
 	from.stall = time.AfterFunc(p.store.cfg.StallTimeout, func() { from.stop(errStalled) })
+	// The wait counts as a transfer, or a node that never answers would look idle to other downloads.
+	waiting := p.store.reads.Begin(p.nodes[0], time.Now())
 	r, size, err := p.store.cfg.Transport.Get(from.ctx, p.nodes[0], p.digest, p.offset)
+	waiting.End(time.Now())
 	from.stall.Stop()
 	if err != nil {
 		err = from.explain(err)
@@ -127,6 +130,9 @@ func (from *source) explain(err error) error {
 func (p *download) failed(err error) {
 	node := p.nodes[0]
 	p.causes[node] = err
+	if errors.Is(err, errStalled) {
+		p.store.reads.Stalled(node, time.Now())
+	}
 	p.nodes = p.nodes[1:]
 	if !errors.Is(err, ErrNotFound) {
 		p.nodes = append(p.nodes, node)

@@ -283,7 +283,7 @@ func (c *chain) hedge() {
 		return
 	}
 	for _, h := range c.running {
-		h.meter.Stalled(time.Now())
+		h.rates.Stalled(h.to, time.Now())
 	}
 	c.source = c.store.cfg.Self
 	c.patience *= 2

@@ -86,6 +86,22 @@ func (t *Table) Outruns(a, b string, now time.Time) (outruns, known bool) {
 func (t *Table) Begin(node string, now time.Time) *Meter {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	l := t.linkLocked(node, now)
+	l.transfers++
+	return &Meter{table: t, link: l, since: now}
+}
+
+// Stalled records that a transfer with a node has stood still.
+func (t *Table) Stalled(node string, now time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	l := t.linkLocked(node, now)
+	l.rate = 0
+	l.measured = now
+}
+
+// linkLocked returns a node's entry. Adding one removes those that are out of date.
+func (t *Table) linkLocked(node string, now time.Time) *link {
 	if t.byNode == nil {
 		t.byNode = map[string]*link{}
 	}
@@ -93,8 +109,7 @@ func (t *Table) Begin(node string, now time.Time) *Meter {
 		maps.DeleteFunc(t.byNode, func(_ string, l *link) bool { return l.transfers == 0 && now.Sub(l.measured) > believedFor })
 		t.byNode[node] = new(link)
 	}
-	t.byNode[node].transfers++
-	return &Meter{table: t, link: t.byNode[node], since: now}
+	return t.byNode[node]
 }
 
 // Meter measures one transfer. It is not safe for concurrent use.
@@ -141,14 +156,6 @@ func (m *Meter) sample(now time.Time) (rate float64, measured bool) {
 		m.link.measured = now
 	}
 	return rate, measured
-}
-
-// Stalled records that the transfer stands still.
-func (m *Meter) Stalled(now time.Time) {
-	m.table.mu.Lock()
-	defer m.table.mu.Unlock()
-	m.link.rate = 0
-	m.link.measured = now
 }
 
 // End ends the transfer.
