@@ -17,7 +17,7 @@ const (
 	cachesAsked = 16
 	// surveys is how often it asks before it turns to the owners. Another node may begin its search during the first.
 	surveys = 2
-	// findTimeout limits the wait for an answer.
+	// findTimeout limits the wait for a cache's answer.
 	findTimeout = time.Second
 	// A cache is near if its round trip takes half of the owners' time to answer, and is shorter by at least nearMargin.
 	nearMargin = 5 * time.Millisecond
@@ -25,7 +25,7 @@ const (
 	followEvery = 100 * time.Millisecond
 	// minCacheRate, in bytes per second, limits the time spent on caches. One that trickles or lies cannot stop a fetch.
 	minCacheRate = 128 << 10
-	// minPullRate does the same for the read from a cache that has the blob.
+	// minPullRate does the same for the read from a cache that has the blob. All its readers share that rate.
 	minPullRate = 2 << 20
 	// maxWaits limits how often a search waits for one that goes before it.
 	maxWaits = 50
@@ -114,7 +114,8 @@ func fetchNearby(ctx context.Context, s *Store, in *arrival) bool {
 
 // pull reports whether it has read the blob from a cache.
 func (q *search) pull(ctx context.Context, node string) bool {
-	ctx, cancel := context.WithTimeout(ctx, q.store.cfg.StallTimeout+time.Duration(q.in.size/minPullRate)*time.Second)
+	readers := int64(max(len(q.caches)-1, 1)) // the other near nodes may all read from it at once
+	ctx, cancel := context.WithTimeout(ctx, q.store.cfg.StallTimeout+time.Duration(readers*q.in.size/minPullRate)*time.Second)
 	defer cancel()
 	q.in.searching.Store(false)
 	err := q.store.pull(ctx, q.in, []string{node})
@@ -128,16 +129,17 @@ func (q *search) find(ctx context.Context, node string) (Holding, error) {
 	return q.store.cfg.Transport.Find(ctx, node, q.in.digest)
 }
 
-// askOwners learns the blob's size from the first owner that has it, and how far that is.
+// askOwners learns the blob's size from the first owner that has it, and how far that is. It waits as long
+// as a download would, because the owners answer latest when their line is full, and sharing matters most then.
 func (q *search) askOwners(ctx context.Context, owners []string) {
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithTimeout(ctx, q.store.cfg.StallTimeout)
 	defer cancel()
 	began := time.Now()
 	var first sync.Once
 	var asking sync.WaitGroup
 	for _, node := range owners {
 		asking.Go(func() {
-			if has, _ := q.find(ctx, node); has.State == Complete {
+			if has, _ := q.store.cfg.Transport.Find(ctx, node, q.in.digest); has.State == Complete {
 				first.Do(func() {
 					q.in.size = has.Bytes
 					q.far = min(q.far, time.Since(began))

@@ -96,3 +96,32 @@ func TestBadCacheCannotStopAFetch(t *testing.T) {
 		})
 	}
 }
+
+func TestCodeCrossesAFullLineOnce(t *testing.T) {
+	t.Parallel()
+	testenv.FakeTime(t, func(t *testing.T) {
+		r := newRented(t, 2*findTimeout)
+		if copies := r.readAll(t, 0, r.caches...); copies != 1 {
+			t.Errorf("the owners sent %d copies", copies)
+		}
+	})
+}
+
+func TestReadersMayShareTheLinkOfACache(t *testing.T) {
+	t.Parallel()
+	testenv.FakeTime(t, func(t *testing.T) {
+		r := newRented(t, 30*time.Millisecond)
+		r.readAll(t, 0, "u")
+		readers := r.caches[1:]
+		for _, node := range readers {
+			r.stores[node].cfg.StallTimeout = 2 * time.Second // or it would cover all of so small a blob
+		}
+		r.onGet = func(_ string, _ int64, chunk []byte) error {
+			time.Sleep(time.Duration(len(readers)*len(chunk)) * time.Second / minPullRate)
+			return nil
+		}
+		if copies := r.readAll(t, 0, readers...); copies != 1 {
+			t.Errorf("the owners sent %d copies", copies)
+		}
+	})
+}
