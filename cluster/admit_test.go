@@ -225,3 +225,13 @@ func TestGossipCannotRedirectRaft(t *testing.T) {
 		}
 	})
 }
+
+func TestNoBulkConnectionIsKeptForAMadeUpNode(t *testing.T) {
+	t.Parallel()
+	testenv.Simulate(t, func(t *testing.T) {
+		c := clustertest.Start(t, 1).Nodes()[0].Cluster()
+		if _, err := cluster.BulkConn(t.Context(), c, "made-up"); !errors.Is(err, cluster.ErrUnknownNode) {
+			t.Errorf("got %v, want %v", err, cluster.ErrUnknownNode)
+		}
+	})
+}

@@ -482,6 +482,10 @@ func (c *Cluster) Conn(_ context.Context, node state.NodeID) (*grpc.ClientConn, 
 
 // BulkConn is like [Cluster.Conn], for large messages. It is another TCP connection, so that small ones do not wait behind them.
 func BulkConn(ctx context.Context, c *Cluster, node state.NodeID) (*grpc.ClientConn, error) {
+	// Another node names the source of a copy. Each name that it made up would keep a connection dialing.
+	if err := c.admit(node); err != nil {
+		return nil, fmt.Errorf("connect: %w", err)
+	}
 	conn, err := c.bulk.get(node)
 	if err != nil {
 		return nil, err
