@@ -28,7 +28,7 @@ func (s *session) parseOrigin(arg string, kinds []string) (o origin, err error) 
 		o.kind = parts[0]
 		parts = parts[1:]
 	} else if len(parts) == 2 && isKind(parts[0]) {
-		return o, usagef("%s: this command takes only %s/NAME; see `covey --help` for the commands of other kinds, or use --app to name an app", arg, strings.Join(kinds, "/NAME, "))
+		return o, usagef("%s: this command takes only %s/NAME; see `covey help all` for the commands of other kinds, or use --app to name an app", arg, strings.Join(kinds, "/NAME, "))
 	}
 	o.app, o.name, err = s.parseName(strings.Join(parts, "/"))
 	return o, err

@@ -76,16 +76,51 @@ func TestQuotedCommandsExist(t *testing.T) {
 	}
 }
 
-func TestHelpExplainsEveryCommand(t *testing.T) {
+// printed returns the standard output of a command that needs no cluster.
+func printed(t *testing.T, args ...string) string {
+	t.Helper()
+	var out strings.Builder
+	noVariables := func(string) (string, bool) { return "", false }
+	if code := Run(t.Context(), Env{Stdout: &out, Stderr: io.Discard, LookupEnv: noVariables}, args); code != ExitOK {
+		t.Errorf("covey %s: exit code %d", strings.Join(args, " "), code)
+	}
+	return out.String()
+}
+
+func TestHelpListsOnlyEverydayCommands(t *testing.T) {
 	t.Parallel()
-	var help strings.Builder
-	Run(t.Context(), Env{Stdout: &help, Stderr: io.Discard}, []string{"--help"})
+	help := printed(t, "--help")
+	var listed []string
+	for _, m := range regexp.MustCompile(`(?m)^  (\w+)`).FindAllStringSubmatch(help, -1) {
+		listed = append(listed, m[1])
+	}
+	slices.Sort(listed)
+	if want := slices.Sorted(slices.Values(everydayCommands())); !slices.Equal(listed, want) {
+		t.Errorf("the help lists %v, want %v", listed, want)
+	}
+	if len(listed) > 22 {
+		t.Errorf("the help lists %d commands; leave one to `covey help all`", len(listed))
+	}
+	if !strings.Contains(help, "`covey help all`") || strings.Contains(help, "Other:") {
+		t.Errorf("the help does not say how to see the rest, or has an empty group:\n%s", help)
+	}
+}
+
+func TestHelpAllAndCompletionKnowEveryCommand(t *testing.T) {
+	t.Parallel()
+	help, completions := printed(t, "help", "all"), printed(t, cobra.ShellCompRequestCmd, "")
 	for _, cmd := range testRoot().Commands() {
-		if !cmd.Hidden && !strings.Contains(help.String(), cmd.Short) {
-			t.Errorf("the help does not explain %s", cmd.Name())
+		if cmd.Hidden {
+			continue
+		}
+		if !strings.Contains(help, cmd.Short) {
+			t.Errorf("`covey help all` does not explain %s", cmd.Name())
+		}
+		if !strings.Contains(completions, cmd.Name()+"\t"+cmd.Short) {
+			t.Errorf("the shell does not complete %s", cmd.Name())
 		}
 	}
-	for line := range strings.SplitSeq(help.String(), "\n") {
+	for line := range strings.SplitSeq(help+printed(t, "--help"), "\n") {
 		if len(line) > 80 {
 			t.Errorf("a line of the help does not fit a terminal: %s", line)
 		}
@@ -115,7 +150,8 @@ func TestHelpMarksExperimentalCommands(t *testing.T) {
 		return out.String()
 	}
 	for line, want := range map[string]string{
-		"":                  "execution*",
+		"":                  "run*",
+		"all":               "execution*",
 		"secret":            "Experimental commands: rotate-key.",
 		"secret rotate-key": "This command is experimental",
 	} {
@@ -200,6 +236,7 @@ func TestMistakesGetASuggestion(t *testing.T) {
 		"table items users":       "covey item",
 		"queue craete q":          "create",
 		"deplyo .":                "deploy",
+		"bakcup":                  "backup",
 		"logs --fol":              "--follow",
 		"route create a /b":       "covey trigger",
 		"audit":                   "covey cluster audit",
