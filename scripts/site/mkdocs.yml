@@ -41,77 +41,65 @@ nav:
   - Start:
       - Overview: README.md
       - tutorial.md
-      - tutorial-gallery.md
       - concepts.md
-      - troubleshooting.md
-      - Guarantees and limits: guarantees.md
+      - Functions in Go: guides/go.md
+      - Many inputs: guides/map.md
+      - Operations: guides/operations.md
   - Guides:
       - Write a function:
           - First steps: guides/writing-functions.md
-          - Go: guides/go.md
-          - gRPC plugins: guides/grpc-plugin.md
           - Python: guides/python.md
           - JavaScript: guides/nodejs.md
           - Web apps: guides/web-apps.md
+          - From a Go service: guides/go-service.md
+          - Any program, WebAssembly: guides/exec.md
           - Container images: guides/images.md
-          - Any program: guides/exec.md
-          - WebAssembly: guides/wasm.md
+          - gRPC plugins: guides/grpc-plugin.md
           - Dependencies: guides/dependencies.md
           - Interpreter versions: guides/runtimes.md
           - On your own computer: guides/local.md
-      - Move in:
-          - From AWS: guides/from-aws.md
-          - Lambda packages: guides/lambda.md
-          - Java: guides/java.md
-          - Ruby: guides/ruby.md
-          - .NET: guides/dotnet.md
-          - From Azure: guides/from-azure.md
-          - From Google Cloud: guides/from-google.md
-          - From Cloudflare: guides/from-cloudflare.md
-          - From other platforms: guides/other-platforms.md
-      - Run it in production:
+      - Build an app:
+          - tutorial-gallery.md
           - Apps and releases: guides/apps.md
-          - Calling functions: guides/calling-functions.md
-          - Scaling: guides/scaling.md
-          - Many inputs: guides/map.md
-          - Videos: guides/videos.md
-          - Models: guides/models.md
-          - Jobs: guides/jobs.md
-          - Durable functions: guides/durable-functions.md
-          - Importing once: guides/preload.md
-          - Versions and rollouts: guides/traffic.md
-          - Domains: guides/domains.md
-          - What is public: guides/public.md
-          - WebSockets: guides/websockets.md
-          - Authorizers: guides/authorizers.md
-          - Secrets: guides/secrets.md
-          - Permissions: guides/permissions.md
-          - Outbound network: guides/network.md
-          - Vulnerabilities: guides/advisories.md
-      - Events and data:
           - Events and triggers: guides/events.md
           - Tables: guides/tables.md
           - Buckets: guides/buckets.md
-          - DynamoDB: guides/dynamodb.md
-          - Other APIs of AWS: guides/aws-services.md
-          - SES, KMS and others: guides/other-aws-services.md
+          - Domains: guides/domains.md
+          - WebSockets: guides/websockets.md
           - Connections: guides/connections.md
           - Kafka: guides/kafka.md
           - JetStream: guides/jetstream.md
           - PostgreSQL: guides/postgres.md
           - Notifications: guides/notifications.md
-      - Operate a cluster:
-          - Operations: guides/operations.md
+      - Run more work:
+          - Scaling: guides/scaling.md
+          - Versions and rollouts: guides/traffic.md
+          - Jobs: guides/jobs.md
+          - Durable functions: guides/durable-functions.md
+          - Models: guides/models.md
           - Rented machines: guides/rented-machines.md
-          - The console: guides/console.md
+      - Secure it:
+          - Secrets: guides/secrets.md
+          - Permissions: guides/permissions.md
+          - Outbound network: guides/network.md
+          - Authorizers: guides/authorizers.md
+          - Vulnerabilities: guides/advisories.md
+          - The audit log: guides/audit.md
+          - A stolen machine: guides/stolen-machine.md
+      - Run the cluster:
+          - troubleshooting.md
           - Monitoring: guides/monitoring.md
           - Behind a proxy: guides/proxies.md
-          - Memory and storage: guides/limits.md
           - Storage in S3: guides/s3-storage.md
-          - The audit log: guides/audit.md
-          - Damaged disks: guides/damaged-disks.md
-          - A stolen machine: guides/stolen-machine.md
+      - Move from another platform:
+          - From AWS: guides/from-aws.md
+          - Lambda packages: guides/lambda.md
+          - AWS's APIs: guides/aws-services.md
+          - From Azure: guides/from-azure.md
+          - From Google Cloud: guides/from-google.md
+          - From Cloudflare: guides/from-cloudflare.md
   - Reference:
+      - Guarantees and limits: guarantees.md
       - Command line: reference/cli.md
       - covey.yaml: reference/covey-yaml.md
       - reference/packaging.md
