@@ -26,4 +26,9 @@
 // quorum.
 //
 // The package does not place or run functions, and does not serve HTTP.
+//
+// # Terms
+//
+// To depart is to leave the cluster as an ephemeral node does: without an admin, and without a tombstone. A node's
+// state is stale while its replica is stuck.
 package cluster

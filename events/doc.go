@@ -27,4 +27,8 @@
 // with the same Dedup key does not create a duplicate.
 //
 // The package does not depend on HTTP or on how functions run.
+//
+// # Terms
+//
+// An incarnation is one life of a source or a trigger, from its creation to its deletion.
 package events

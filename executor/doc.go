@@ -17,4 +17,7 @@
 //
 // The executor is unaware of the cluster. Its caller supplies the versions, the
 // instance limits and the code. Package scale decides when to add an instance.
+//
+// In a handover, a stopping instance of a single_version function passes its objects to its siblings. A call's
+// lineage is what the calls and events that it causes inherit from it: its depth, its trace and its priority.
 package executor

@@ -4,4 +4,7 @@
 //
 // The package does not know who is a member. The caller supplies the certificates and
 // identifies their holders.
+//
+// A relay is a node that passes on a connection between two others. A detour is the time for which two nodes need
+// one.
 package peernet

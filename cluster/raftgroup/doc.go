@@ -23,4 +23,9 @@
 // see Repair.
 //
 // docs/internals/raft.md lists where it works around the Raft library.
+//
+// # Terms
+//
+// A replica is stuck if it lacks committed entries and applies none. A sighting is a node's fresh knowledge of who
+// leads a group, which it shares on request.
 package raftgroup

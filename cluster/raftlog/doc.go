@@ -6,4 +6,6 @@
 // StartOver and Salvage replace a damaged directory.
 //
 // The package never talks to other nodes; see package raftgroup.
+//
+// A mark is a file that records how much a group has synced.
 package raftlog

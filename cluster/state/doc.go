@@ -46,4 +46,12 @@
 //   - Usage is kept per hour for 35 days and per day for 400 days.
 //   - Expired tokens are kept for a week, so that users can see why one stopped
 //     working.
+//
+// # Terms
+//
+//   - A dormant function only holds versions for a past or coming release.
+//   - A sidelined version has single_version and is not live, and so must not run.
+//   - A state bucket is the bucket in which a function's instances keep their data.
+//   - Bounds are the counts and retention periods that the leader sends with an entry, so that replicas of any build
+//     agree.
 package state

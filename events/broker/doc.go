@@ -27,4 +27,10 @@
 //
 // The broker knows nothing about functions or triggers. An injected function supplies
 // an events.Policy for each queue and stream.
+//
+// # Terms
+//
+//   - An ordered call is one for events with a key or for a noOverlap run, and has an exclusive lease.
+//   - A fencing token is a number that grows with each exclusive lease.
+//   - A barrier is a message that its queue delivers alone, after all earlier ones and before all later ones.
 package broker

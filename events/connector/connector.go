@@ -11,6 +11,8 @@
 //
 // The [Manager] runs the consumers. [Broker] sends the operations on a backed queue or
 // stream to its engine, so that producers need not know where it lives.
+//
+// A connector is the sandboxed process that runs an engine's client, for one connection on one node.
 package connector
 
 import (

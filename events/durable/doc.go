@@ -16,4 +16,13 @@
 // docs/adr/0065-durable-executions.md.
 //
 // Callers authorize requests; the package only checks the permissions of chained calls.
+//
+// # Terms
+//
+//   - An operation is a step, wait, callback, chained call or context of an execution.
+//   - A checkpoint is a batch of updates to operations.
+//   - A replay is an invocation that gets the recorded operations instead of running them again.
+//   - A hold is the signal after which an invocation begins no new step.
+//   - A repair resumes an execution on another version or after its failure.
+//   - A trial is the first invocation after a repair, and only replays.
 package durable

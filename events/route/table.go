@@ -9,6 +9,9 @@
 // parameter, which beats {path+}. A specific method beats ANY. The $default route
 // matches all remaining requests, and a GET route also matches HEAD. Slashes count, unless the
 // route's [Gateway] ignores them.
+//
+// A guard is what a route checks: a token, a signature, an authorizer or a schema. A reading is one way in which a
+// server may understand a request's path.
 package route
 
 import (

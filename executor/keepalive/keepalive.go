@@ -2,6 +2,12 @@
 // of their calls, and which one to evict when memory is needed.
 //
 // The package only makes decisions and has no clock, goroutines or locks.
+//
+// # Terms
+//
+//   - A kept instance is an idle one whose memory counts as free.
+//   - A prewarmed one starts before any call asks for it.
+//   - A spare stands by on a second node.
 package keepalive
 
 import "time"

@@ -14,4 +14,6 @@
 // [Detect] finds the runtimes that a machine supports by probing interpreters inside
 // the sandbox. A function with a [Base] gets the interpreter and libraries of an image instead, and
 // prewarmed processes of that image.
+//
+// A shared layer has the packages that nodes provide to all functions, such as AWS's SDKs.
 package runtimes

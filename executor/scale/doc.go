@@ -16,6 +16,8 @@
 // [Need] says how many instances to have ready next time.
 //
 // For the workloads behind the rules, and the source of each constant, see docs/internals/scaling.md.
+//
+// A crowd is so many calls of a backlog at once that they fail.
 package scale
 
 import "github.com/covey-dev/covey/internal/capacity"

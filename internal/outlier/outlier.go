@@ -2,6 +2,9 @@
 // placement by load alone would favor it. See docs/adr/0050-outlier-ejection.md.
 //
 // The package has no clock, goroutines or locks. Times are nanoseconds since any fixed moment.
+//
+// An ejection is the decision of an entry node or the broker to avoid such a node. A probe is a call that tests
+// whether it has recovered.
 package outlier
 
 import (

@@ -9,4 +9,7 @@
 // Access keys cannot be hashed, because verifying a signature takes the secret. The
 // cluster stores the secret sealed (cluster/pki). Only voters can unseal it; other
 // nodes ask a voter for a derived key that is valid for one day. See [Keyring].
+//
+// A permission says what a version may do with a resource. A grant is an app's consent that another app lists its
+// resources.
 package auth

@@ -5,4 +5,7 @@
 // It reads the cluster's state from one immutable view and waits for neither Raft nor
 // gossip, so calls keep working without a quorum. Retries depend on whether a call may
 // have started; see attempt.go.
+//
+// A session is the requests of one client of a web app, which affinity keeps on one instance. A prestart is an
+// instance that a node starts for later calls, at an entry node's request.
 package invoke

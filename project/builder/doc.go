@@ -5,4 +5,6 @@
 // identical.
 //
 // It does not contact a cluster, and writes only to the output directory and its cache.
+//
+// A part is one of the archives of a package. Versions share parts as images share layers.
 package builder

@@ -29,4 +29,9 @@
 // Shares of max and queue are not leases. A partitioned node keeps using its last known
 // share and a draining node finishes its calls, so a version can temporarily exceed its
 // max. Shares are not weighted by node size or load.
+//
+// # Terms
+//
+// A reservation is to a function's concurrency limit what an assignment is to a version's instances. A share is one
+// node's part of either.
 package assign

@@ -8,4 +8,7 @@
 //
 // A value that only AWS or the user knows is a hole: a placeholder in a string, which survives Fn::Sub
 // and Fn::Join. A hole never reaches the file. It becomes a secret or a required parameter.
+//
+// A stack is a template that each deploy translates. To waive a setting that Covey lacks is to name it, and deploy
+// without it.
 package cloudformation

@@ -1,4 +1,4 @@
-// Package dynamodb serves typed tables through the Amazon DynamoDB API; see docs/guides/dynamodb.md.
+// Package dynamodb serves typed tables through the Amazon DynamoDB API; see docs/guides/aws-services.md.
 //
 // Its requests are declared by hand, unlike those of the other services, and a parameter that is not
 // declared is refused by name. So nothing that a client sends is ignored by accident.

@@ -27,4 +27,8 @@
 // both. Writers therefore follow the layout, a copy in the keyspace on which every write is
 // conditional. The first node that finds the layout outdated replaces it, and a [Backfiller] then
 // brings the older items up to it.
+//
+// # Terms
+//
+// The layout is the copy of a table's definition that writers follow.
 package typed

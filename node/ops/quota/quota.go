@@ -6,6 +6,9 @@
 // own writes since then, including uploads in progress. It measures again before it
 // refuses, so a delete makes room at once. Concurrent writes through several nodes can
 // overshoot the quota by what they have in flight.
+//
+// Upkeep is a write that keeps stored data usable, and so may exceed the quota. A budget is how much an app may spend
+// in a month.
 package quota
 
 import (

@@ -2,6 +2,9 @@
 // node prewarms the runtime's process and later assigns it a function. The runtime is
 // in the files directory and the SDK is in plugins/sdk/python. See
 // docs/guides/python.md for how to write a function.
+//
+// A worker is a process in an instance of a plain Python function, and runs one call at a time. With preload, it is
+// forked after the import.
 package python
 
 import (
