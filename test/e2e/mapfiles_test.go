@@ -125,6 +125,20 @@ func TestMapTakesPlainLinesAndKeepsBinaryResults(t *testing.T) {
 	o.expect(false, "BadHandler", "deploy broken --command (")
 }
 
+func TestMapFailsALineThatIsTooLongForAnArgument(t *testing.T) {
+	t.Parallel()
+	o := execNode(t)
+	o.deployLine("argument", `printf %s "$1" | wc -c`)
+	o.deployLine("stdin", `awk '{print length($1)}'`)
+	for _, size := range []int{65 << 10, 900 << 10} {
+		dir := folder(t, "list.txt", strings.Repeat("x", size)+"\n")
+		o.mapSays(false, "the command uses $1", "map argument %s/list.txt --lines", dir)
+		if got := o.do("map stdin %s/list.txt --lines", dir); got != fmt.Sprintln(size) {
+			t.Errorf("got %q for %d bytes", got, size)
+		}
+	}
+}
+
 func TestInterruptStopsAMapsRunningJobs(t *testing.T) {
 	t.Parallel()
 	o := execNode(t)

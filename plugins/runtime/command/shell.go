@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
 	"slices"
 
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
@@ -40,7 +41,13 @@ func (h *host) prepareLine(w *workspace, r *run, path string) (*executable, erro
 	program.dir = w.output()
 	program.args = slices.Clip(program.args)
 	if path == "" {
-		if line := bytes.TrimSuffix(r.input, []byte("\n")); len(line) > 0 && len(line) <= maxArgument && !bytes.ContainsAny(line, "\n\x00") {
+		line := bytes.TrimSuffix(r.input, []byte("\n"))
+		fits := r.inputPath == "" && len(line) <= maxArgument && !bytes.ContainsAny(line, "\n\x00")
+		if !fits && needsArgument(h.setup.Handler) {
+			return nil, covey.Final(covey.Errorf("BadInput", "the command uses $1, but the input is not one line of text of up to %d KiB; "+
+				"read it from standard input, or pass it to `covey map` as a file", maxArgument>>10))
+		}
+		if fits && len(line) > 0 {
 			program.args = append(program.args, string(line))
 		}
 		return &program, nil
@@ -58,4 +65,25 @@ func (h *host) prepareLine(w *workspace, r *run, path string) (*executable, erro
 	}
 	program.args = append(program.args, path)
 	return &program, nil
+}
+
+// needsArgument reports whether the shell would expand $1 in a line that gives it no default. That of awk's program is
+// in single quotes. Running the line with `set -u` would not tell, because a pipeline hides the failure.
+func needsArgument(line string) bool {
+	argument := regexp.MustCompile(`^\$([1@*]|\{[1@*]([^-:0-9]|:[^-]))`)
+	var quote byte
+	for i := 0; i < len(line); i++ {
+		switch c := line[i]; {
+		case c == quote:
+			quote = 0
+		case quote == '\'':
+		case c == '\\':
+			i++
+		case quote == 0 && (c == '\'' || c == '"'):
+			quote = c
+		case c == '$' && argument.MatchString(line[i:]):
+			return true
+		}
+	}
+	return false
 }

@@ -1,0 +1,23 @@
+package command
+
+import "testing"
+
+func TestALineNeedsItsArgumentOnlyIfTheShellExpandsIt(t *testing.T) {
+	t.Parallel()
+	for line, want := range map[string]bool{
+		`curl -O "$1"`:                true,
+		`echo $1 | wc -c`:             true,
+		`echo "it's ${1%.*}"`:         true,
+		`echo "${1}" "${1:?}"`:        true,
+		`echo "$@"`:                   true,
+		`awk '{print $2}' "$1"`:       true,
+		`awk '{print $1}'`:            false,
+		`awk "{print \$1}"`:           false,
+		`cat "${1:--}" "${1-}" ${10}`: false,
+		`sort | wc -l; echo $`:        false,
+	} {
+		if got := needsArgument(line); got != want {
+			t.Errorf("%s: got %v", line, got)
+		}
+	}
+}
