@@ -47,6 +47,27 @@ func TestASiteNamesTheFilesThatGitIgnores(t *testing.T) {
 	}
 }
 
+func TestASiteNamesTheAccessRulesOfOtherServers(t *testing.T) {
+	t.Parallel()
+	const roles = `{"routes": [{"route": "/admin/*", "allowedRoles": ["admin"]}]}`
+	for _, c := range []struct {
+		file, text string
+		named      bool
+	}{
+		{"dist/staticwebapp.config.json", roles, true},
+		{"staticwebapp.config.json", roles, true},
+		{"staticwebapp.config.json", `{"navigationFallback": {"rewrite": "/index.html"}}`, false},
+		{"dist/admin/.htaccess", "AuthType Basic\nrequire valid-user\n", true},
+		{"dist/.htaccess", "# Require nothing\nRewriteEngine On\n", false},
+		{"dist/_redirects", "/admin/* 200! Role=admin\n", true},
+	} {
+		_, said := makeFor(t, testenv.Tree(t, map[string]string{"covey.yaml": "runtime: static\ncode: dist", "dist/index.html": "", c.file: c.text}))
+		if named := strings.Count(said, c.file) == 1; named != c.named {
+			t.Errorf("%s with %q: %s", c.file, c.text, said)
+		}
+	}
+}
+
 func TestIntegrationAProjectKeepsItsTypeScriptRunner(t *testing.T) {
 	testenv.Slow(t)
 	testenv.Program(t, "/usr/bin/npm")
