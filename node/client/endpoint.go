@@ -20,6 +20,8 @@ type endpoint struct {
 	failed atomic.Int64
 	// heard is when its latest response began.
 	heard atomic.Pointer[time.Time]
+	// asking is set while a waiting request finds out whether the node is alive.
+	asking atomic.Bool
 	// local is set if the node is known to be on this machine.
 	local atomic.Bool
 

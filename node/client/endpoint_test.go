@@ -106,3 +106,39 @@ func TestDiscoveredNodeTakesOver(t *testing.T) {
 		}
 	})
 }
+
+// roundTripFunc is a network that a test scripts.
+type roundTripFunc func(*http.Request) (*http.Response, error)
+
+func (f roundTripFunc) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
+
+func TestManyLongCallsShareOneProbe(t *testing.T) {
+	onSilentNetwork(t, Config{Addresses: []string{"a"}, ResponseTimeout: 10 * time.Second, MaxAttempts: 1}, func(t *testing.T, c *Client, network *silentNetwork) {
+		connection := make(chan struct{}, 1) // with MaxConns, probes have only one
+		c.endpoints()[0].probe = &http.Client{Transport: roundTripFunc(func(r *http.Request) (*http.Response, error) {
+			select {
+			case connection <- struct{}{}:
+			case <-r.Context().Done():
+				return nil, r.Context().Err()
+			}
+			defer func() { <-connection }()
+			if !sleep(r.Context(), 20*time.Millisecond) {
+				return nil, r.Context().Err()
+			}
+			return network.RoundTrip(r)
+		})}
+		var calls sync.WaitGroup
+		var failed atomic.Int64
+		for range 1000 {
+			calls.Go(func() {
+				if _, err := c.Invoke(t.Context(), &Call{Function: "slow"}); err != nil {
+					failed.Add(1)
+				}
+			})
+		}
+		calls.Wait()
+		if n := failed.Load(); n > 0 {
+			t.Errorf("%d calls gave up on a healthy node", n)
+		}
+	})
+}

@@ -71,14 +71,23 @@ func (e *endpoint) send(req *http.Request, slow func() bool, timeout time.Durati
 func (e *endpoint) alive(ctx context.Context, timeout time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	for {
-		if e.heardWithin(timeout) || e.answers(ctx, "/livez", timeout) {
-			return true
+	for !e.heardWithin(timeout) {
+		// One request asks for all. A thousand of them would time out in the queue for the probes' connection.
+		if e.asking.CompareAndSwap(false, true) {
+			answered := e.answers(ctx, "/livez", timeout)
+			if answered {
+				e.heard.Store(new(time.Now()))
+			}
+			e.asking.Store(false)
+			if answered {
+				return true
+			}
 		}
 		if !sleep(ctx, timeout/20) {
-			return false
+			return e.heardWithin(timeout)
 		}
 	}
+	return true
 }
 
 // answers reports whether the node responds with 200 to a request that takes no time.
