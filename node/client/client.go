@@ -85,27 +85,28 @@ func (c *Client) Discover(ctx context.Context) error {
 
 func (c *Client) endpoints() []*endpoint { return *c.known.Load() }
 
-// pick chooses an endpoint round-robin, preferring those that have not failed. It skips those in
-// tried, which must not hold all of them.
+// pick chooses an endpoint: the working ones of Config.Addresses in turn, or else the first working fallback, or else the one
+// that failed longest ago. It skips those in tried, which must not hold all of them.
 func (c *Client) pick(tried []*endpoint) *endpoint {
-	n := uint32(len(c.cfg.Addresses))
-	start := c.next.Add(1)
-	all := c.endpoints()
+	working := make([]*endpoint, 0, 8) // that many need no allocation
 	var oldest *endpoint
-	for i, e := range all {
-		if uint32(i) < n { // fallbacks keep their order
-			e = all[(start+uint32(i))%n]
+	for i, e := range c.endpoints() {
+		if i >= len(c.cfg.Addresses) && len(working) > 0 {
+			break
 		}
-		if slices.Contains(tried, e) {
-			continue
-		}
-		if !e.skipped() {
-			return e
-		}
-		c.check(e)
-		if oldest == nil || e.failed.Load() < oldest.failed.Load() {
-			oldest = e
+		switch {
+		case slices.Contains(tried, e):
+		case !e.skipped():
+			working = append(working, e)
+		default:
+			c.check(e)
+			if oldest == nil || e.failed.Load() < oldest.failed.Load() {
+				oldest = e
+			}
 		}
 	}
-	return oldest
+	if len(working) == 0 {
+		return oldest
+	}
+	return working[c.next.Add(1)%uint32(len(working))]
 }

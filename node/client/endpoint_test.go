@@ -142,3 +142,16 @@ func TestManyLongCallsShareOneProbe(t *testing.T) {
 		}
 	})
 }
+
+func TestOthersShareTheCallsOfASkippedNodeEvenly(t *testing.T) {
+	onSilentNetwork(t, Config{Addresses: []string{"a", "b", "c"}}, func(t *testing.T, c *Client, _ *silentNetwork) {
+		c.endpoints()[1].markFailed()
+		picked := map[string]int{}
+		for range 60 {
+			picked[c.pick(nil).prefix]++
+		}
+		if picked["https://a"] != 30 || picked["https://c"] != 30 {
+			t.Error(picked)
+		}
+	})
+}
