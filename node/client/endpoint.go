@@ -53,7 +53,13 @@ func newEndpoint(cfg *Config, address string) (*endpoint, error) {
 // skipped reports whether the endpoint is a last resort. It stays one until it answers a probe or a request.
 func (e *endpoint) skipped() bool { return e.failed.Load() != 0 }
 
-func (e *endpoint) markFailed() { e.failed.Store(time.Now().UnixNano()) }
+// markFailed also discards the idle connections. A machine that has rebooted resets each only after a call has been
+// written to it, and that call's outcome is then unknown.
+func (e *endpoint) markFailed() {
+	if e.failed.Swap(time.Now().UnixNano()) == 0 {
+		e.http.CloseIdleConnections()
+	}
+}
 
 func (e *endpoint) markWorking() {
 	if e.skipped() {

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"runtime"
@@ -152,6 +153,34 @@ func TestOthersShareTheCallsOfASkippedNodeEvenly(t *testing.T) {
 		}
 		if picked["https://a"] != 30 || picked["https://c"] != 30 {
 			t.Error(picked)
+		}
+	})
+}
+
+// rebootedNode resets each of its stale connections when a request uses it.
+type rebootedNode struct {
+	silentNetwork
+	stale atomic.Int64
+}
+
+func (n *rebootedNode) CloseIdleConnections() { n.stale.Store(0) }
+
+func (n *rebootedNode) RoundTrip(r *http.Request) (*http.Response, error) {
+	if n.stale.Add(-1) >= 0 {
+		return nil, io.ErrUnexpectedEOF
+	}
+	return n.silentNetwork.RoundTrip(r)
+}
+
+func TestFailureDiscardsTheNodesIdleConnections(t *testing.T) {
+	onSilentNetwork(t, Config{Addresses: []string{"a"}, MaxAttempts: 1}, func(t *testing.T, c *Client, _ *silentNetwork) {
+		node := new(rebootedNode)
+		node.stale.Store(100)
+		c.endpoints()[0].http.Transport = node
+		for i := range 2 {
+			if _, err := c.Invoke(t.Context(), &Call{Function: "f"}); (err == nil) != (i > 0) {
+				t.Errorf("call %d: %v", i+1, err)
+			}
 		}
 	})
 }

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"net/http"
 	"slices"
 	"testing"
 	"time"
@@ -21,7 +22,7 @@ func TestTransfersTakeTheLeastBusyOfTheGoodPaths(t *testing.T) {
 		{"has failed", func(p *path) { p.markFailed() }, 0},
 		{"on this machine", func(p *path) { p.local.Store(true) }, -1},
 	} {
-		paths := []*path{{endpoint: new(endpoint), transfers: 2, rate: 1e7, measured: now}, {endpoint: new(endpoint)}}
+		paths := []*path{{endpoint: &endpoint{http: new(http.Client)}, transfers: 2, rate: 1e7, measured: now}, {endpoint: &endpoint{http: new(http.Client)}}}
 		c.change(paths[1])
 		if got := slices.Index(paths, bestPath(paths, now)); got != c.want {
 			t.Errorf("%s: path %d, want %d", c.name, got, c.want)
