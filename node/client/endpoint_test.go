@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -180,6 +181,21 @@ func TestFailureDiscardsTheNodesIdleConnections(t *testing.T) {
 		for i := range 2 {
 			if _, err := c.Invoke(t.Context(), &Call{Function: "f"}); (err == nil) != (i > 0) {
 				t.Errorf("call %d: %v", i+1, err)
+			}
+		}
+	})
+}
+
+func TestEndedContextIsNoOutage(t *testing.T) {
+	onSilentNetwork(t, Config{Addresses: []string{"b"}}, func(t *testing.T, c *Client, network *silentNetwork) {
+		network.silent.Store(true)
+		expired, cancelExpired := context.WithTimeout(t.Context(), 0)
+		defer cancelExpired()
+		abandoned, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(time.Millisecond, cancel) // while it connects
+		for _, ctx := range []context.Context{expired, abandoned} {
+			if _, err := c.Invoke(ctx, &Call{Function: "f"}); !errors.Is(err, ctx.Err()) || errors.Is(err, ErrUnavailable) {
+				t.Errorf("got %v", err)
 			}
 		}
 	})

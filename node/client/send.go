@@ -54,6 +54,9 @@ func (e *sendError) Unwrap() error { return e.err }
 // consume reads a successful response and may be called once per attempt. Its failure
 // counts as a lost response.
 func (c *Client) do(ctx context.Context, req *request, consume func(*http.Response) error) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
 	if req.id == "" {
 		req.id = ulid.Make().String()
 	}
@@ -118,6 +121,9 @@ func (c *Client) finalError(req *request, lost, err error) error {
 		return err
 	}
 	if _, ok := errors.AsType[*callerError](err); ok {
+		return err
+	}
+	if lost == nil && errors.Is(err, context.Canceled) { // that says nothing about the nodes
 		return err
 	}
 	if lost == nil {
