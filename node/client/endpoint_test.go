@@ -200,3 +200,27 @@ func TestEndedContextIsNoOutage(t *testing.T) {
 		}
 	})
 }
+
+func TestWaitOutlastsAnOutageThatLosesAnAnswer(t *testing.T) {
+	onSilentNetwork(t, Config{Addresses: []string{"a"}}, func(t *testing.T, c *Client, _ *silentNetwork) {
+		requests := 0
+		c.endpoints()[0].http.Transport = roundTripFunc(func(r *http.Request) (*http.Response, error) {
+			requests++
+			w := httptest.NewRecorder()
+			switch {
+			case requests == 1:
+				_, _ = w.WriteString(`{"status": "running"}`)
+			case requests == 2: // the node dies in the middle of its answer
+				_, _ = w.WriteString(`{"stat`)
+			case requests < 50:
+				return nil, io.ErrClosedPipe
+			default:
+				_, _ = w.WriteString(`{"status": "succeeded"}`)
+			}
+			return w.Result(), nil
+		})
+		if _, err := c.WaitInvocation(t.Context(), "", "id"); err != nil {
+			t.Error(err)
+		}
+	})
+}
