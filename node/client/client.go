@@ -12,7 +12,7 @@ import (
 type Client struct {
 	cfg  Config
 	next atomic.Uint32
-	// known has Config.Addresses first. It only grows, and is replaced under mu.
+	// known has Config.Addresses, Config.Fallbacks and the discovered nodes, in that order. It is replaced under mu.
 	known atomic.Pointer[[]*endpoint]
 
 	mu     sync.Mutex // also orders the start of a probe and Close
@@ -61,7 +61,8 @@ func (c *Client) Addresses() (all []string) {
 	return all
 }
 
-// Discover asks the cluster for its nodes, and adds the unknown ones to the fallbacks. The token needs the scope read.
+// Discover asks the cluster for its nodes, and adds the unknown ones to the fallbacks. It forgets the ones that it
+// added earlier if they have left, because their addresses may now be a stranger's. The token needs the scope read.
 func (c *Client) Discover(ctx context.Context) error {
 	found, err := c.Endpoints(ctx)
 	if err != nil {
@@ -69,13 +70,18 @@ func (c *Client) Discover(ctx context.Context) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	all := slices.Clone(c.endpoints())
+	before := c.endpoints()
+	all := slices.Clone(before[:len(c.cfg.Addresses)+len(c.cfg.Fallbacks)])
 	for _, node := range found {
 		e, err := newEndpoint(&c.cfg, node.URL)
 		if err != nil {
 			return err
 		}
-		if !slices.ContainsFunc(all, func(known *endpoint) bool { return known.prefix == e.prefix }) {
+		same := func(known *endpoint) bool { return known.prefix == e.prefix }
+		if i := slices.IndexFunc(before, same); i >= 0 {
+			e = before[i] // with its connections and its failures
+		}
+		if !slices.ContainsFunc(all, same) {
 			all = append(all, e)
 		}
 	}
@@ -85,12 +91,12 @@ func (c *Client) Discover(ctx context.Context) error {
 
 func (c *Client) endpoints() []*endpoint { return *c.known.Load() }
 
-// pick chooses an endpoint: the working ones of Config.Addresses in turn, or else the first working fallback, or else the one
+// pick chooses one of all: the working ones of Config.Addresses in turn, or else the first working fallback, or else the one
 // that failed longest ago. It skips those in tried, which must not hold all of them.
-func (c *Client) pick(tried []*endpoint) *endpoint {
+func (c *Client) pick(all, tried []*endpoint) *endpoint {
 	working := make([]*endpoint, 0, 8) // that many need no allocation
 	var oldest *endpoint
-	for i, e := range c.endpoints() {
+	for i, e := range all {
 		if i >= len(c.cfg.Addresses) && len(working) > 0 {
 			break
 		}

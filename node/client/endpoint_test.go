@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -150,7 +151,7 @@ func TestOthersShareTheCallsOfASkippedNodeEvenly(t *testing.T) {
 		c.endpoints()[1].markFailed()
 		picked := map[string]int{}
 		for range 60 {
-			picked[c.pick(nil).prefix]++
+			picked[c.pick(c.endpoints(), nil).prefix]++
 		}
 		if picked["https://a"] != 30 || picked["https://c"] != 30 {
 			t.Error(picked)
@@ -221,6 +222,21 @@ func TestWaitOutlastsAnOutageThatLosesAnAnswer(t *testing.T) {
 		})
 		if _, err := c.WaitInvocation(t.Context(), "", "id"); err != nil {
 			t.Error(err)
+		}
+	})
+}
+
+func TestDiscoverForgetsANodeThatHasLeft(t *testing.T) {
+	onSilentNetwork(t, Config{Addresses: []string{"a"}, Fallbacks: []string{"f"}}, func(t *testing.T, c *Client, _ *silentNetwork) {
+		for _, node := range []string{"https://old", "https://new", "https://new"} {
+			c.endpoints()[0].http.Transport = roundTripFunc(func(*http.Request) (*http.Response, error) {
+				w := httptest.NewRecorder()
+				_, _ = w.WriteString(`{"items": [{"url": "https://a"}, {"url": "` + node + `"}]}`)
+				return w.Result(), nil
+			})
+			if err := c.Discover(t.Context()); err != nil || !slices.Equal(c.Addresses(), []string{"https://a", "https://f", node}) {
+				t.Error(c.Addresses(), err)
+			}
 		}
 	})
 }

@@ -60,19 +60,20 @@ func (c *Client) do(ctx context.Context, req *request, consume func(*http.Respon
 	if req.id == "" {
 		req.id = ulid.Make().String()
 	}
+	all := c.endpoints()  // Discover may replace them meanwhile
 	var tried []*endpoint // in this round over all endpoints
 	var lost error        // first lost response; if set, the request may have run
 	for attempt := 1; ; attempt++ {
 		ep, routed := ctx.Value(routeKey{}).(*endpoint)
 		if !routed || attempt > 1 {
-			ep = c.pick(tried)
+			ep = c.pick(all, tried)
 		}
 		err := c.attempt(ctx, ep, req, lost != nil, consume)
 		if err == nil {
 			return nil
 		}
 		tried = append(tried, ep)
-		if len(tried) == len(c.endpoints()) {
+		if len(tried) == len(all) {
 			tried = nil
 		}
 		answer := new(Error) // stays empty if no node has answered
@@ -84,7 +85,7 @@ func (c *Client) do(ctx context.Context, req *request, consume func(*http.Respon
 			again = true
 			wait = answer.RetryAfter
 			// A draining node will soon close its connections, even with requests in transit.
-			if answer.Code == wire.CodeDraining && len(c.endpoints()) > 1 {
+			if answer.Code == wire.CodeDraining && len(all) > 1 {
 				ep.markFailed()
 				wait = 0 // Retry-After applies only to the draining node
 			}
@@ -97,7 +98,7 @@ func (c *Client) do(ctx context.Context, req *request, consume func(*http.Respon
 			return &UnknownOutcomeError{RequestID: req.id, Err: lost}
 		case final:
 		}
-		triedAll := attempt >= len(c.endpoints())
+		triedAll := attempt >= len(all)
 		// A node without a quorum has already waited for an election, so only others are worth trying.
 		lasting := answer.Code == wire.CodeNoQuorum || untrusted(err)
 		if lasting && triedAll || ctx.Err() != nil {
@@ -256,7 +257,7 @@ func (b *withheldBody) Read(p []byte) (int, error) {
 }
 
 // build creates the HTTP request for one attempt. Only build sets the token, and
-// redirects are not followed, so the token reaches only configured addresses.
+// redirects are not followed, so the token reaches only configured and discovered addresses.
 func (c *Client) build(ctx context.Context, ep *endpoint, req *request, repeated bool) (*http.Request, error) {
 	var body io.Reader
 	if req.body != nil {

@@ -46,7 +46,7 @@ func New(cfg Config) (*Client, error) {
 }
 
 // Discover learns the cluster's other nodes, which the client uses while all configured ones fail.
-// Call it at the start, and again to learn of new nodes. The token also needs the scope read.
+// Call it at the start, and again after nodes have joined or left. The token also needs the scope read.
 func (c *Client) Discover(ctx context.Context) error {
 	if err := c.api.Discover(ctx); err != nil {
 		return fmt.Errorf("discover nodes: %w", err)
