@@ -101,11 +101,7 @@ func (r *remote) wait(ctx context.Context, id string) ([]byte, error) {
 	case wire.InvocationCancelled:
 		return nil, ErrCancelled
 	case wire.InvocationFailed:
-		var failure wire.FunctionError
-		if json.Unmarshal(call.Error, &failure) != nil { // it crashed, timed out or expired
-			return nil, fmt.Errorf("%w: %s", ErrFailed, call.Reason)
-		}
-		return nil, fmt.Errorf("%w: %w", ErrFailed, &Error{Type: failure.Type, Message: failure.Message})
+		return nil, fmt.Errorf("%w: %w", ErrFailed, causeOf(call))
 	}
 	var output bytes.Buffer
 	if err := r.api.InvocationResult(ctx, r.app, id, &output); err != nil {
@@ -116,6 +112,18 @@ func (r *remote) wait(ctx context.Context, id string) ([]byte, error) {
 
 func (r *remote) cancel(ctx context.Context, id string) error {
 	return r.api.CancelInvocation(ctx, r.app, id)
+}
+
+// causeOf returns why a call has failed.
+func causeOf(call *wire.Invocation) error {
+	var failure wire.FunctionError
+	if json.Unmarshal(call.Error, &failure) == nil {
+		return &Error{Type: failure.Type, Message: failure.Message}
+	}
+	if err := statusError(call.HTTPStatus, []byte(call.Reason)); err != nil { // the body of a failure is not kept
+		return err
+	}
+	return errors.New(call.Reason) // it timed out or expired
 }
 
 // translate makes an error of package client match this package's.
