@@ -78,6 +78,10 @@ func (r *remote) call(input []byte, o options) *client.Call {
 
 func (r *remote) invoke(ctx context.Context, input []byte, o options) ([]byte, error) {
 	reply, err := r.api.Invoke(ctx, r.call(input, o))
+	// The node gets the deadline in whole milliseconds, so it may report it just before ctx does.
+	if deadline, ok := ctx.Deadline(); ok && errors.Is(err, ErrTimeout) && time.Until(deadline) <= time.Millisecond {
+		return nil, fmt.Errorf("%w: %w", ErrUnknownOutcome, context.DeadlineExceeded)
+	}
 	if err != nil {
 		return nil, translate(err)
 	}

@@ -1,13 +1,19 @@
 package caller
 
 import (
+	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"runtime"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
 )
 
 // node answers requests without a network.
@@ -36,4 +42,27 @@ func TestWaitReturnsAnErrorStatusAsInvokeDoes(t *testing.T) {
 	if failure, ok := errors.AsType[*Error](err); !ok || failure.Type != "HTTP404" || !errors.Is(err, ErrFailed) {
 		t.Errorf("got %v", err)
 	}
+}
+
+func TestOwnDeadlineIsNotTheFunctionsTimeout(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // see testenv.FakeTime
+	synctest.Test(t, func(t *testing.T) {
+		const functionTimeout = time.Second
+		f := functionOn(t, func(w http.ResponseWriter, r *http.Request) {
+			left, _ := time.ParseDuration(r.Header.Get(wire.HeaderTimeout) + "ms")
+			time.Sleep(min(left, functionTimeout))
+			w.Header().Set(wire.HeaderError, string(wire.CodeTimeout))
+			w.WriteHeader(http.StatusGatewayTimeout)
+			_ = json.NewEncoder(w).Encode(wire.Problem{Code: wire.CodeTimeout, Resend: wire.ResendNo})
+		})
+		for _, patience := range []time.Duration{functionTimeout / 3, 2 * functionTimeout} {
+			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			_, err := f.Invoke(ctx, 1)
+			cancel()
+			gaveUp := patience < functionTimeout
+			if errors.Is(err, ErrTimeout) == gaveUp || errors.Is(err, ErrUnknownOutcome) != gaveUp || errors.Is(err, context.DeadlineExceeded) != gaveUp {
+				t.Errorf("with a deadline of %v: %v", patience, err)
+			}
+		}
+	})
 }

@@ -8,14 +8,14 @@ import (
 
 // Match these with errors.Is.
 var (
-	// ErrUnknownOutcome means that the answer was lost, so the call may have run or been stored.
+	// ErrUnknownOutcome means that the answer was lost or ctx ended first, so the call may have run or been stored.
 	// Repeat it only if that is harmless, for example with the same [WithDedup].
 	ErrUnknownOutcome = errors.New("no answer")
 	// ErrFailed means that a submitted call has failed for good. If its function returned an error, that is an [*Error] too.
 	ErrFailed = errors.New("the call has failed")
 	// ErrCancelled means that a submitted call has been cancelled.
 	ErrCancelled = errors.New("the call was cancelled")
-	// ErrTimeout means that the function ran out of time.
+	// ErrTimeout means that the function has reached its own timeout during Invoke.
 	ErrTimeout = client.ErrTimeout
 	// ErrBusy means that a limit refused the call. Try again later.
 	ErrBusy = client.ErrBusy
