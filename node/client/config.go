@@ -86,6 +86,9 @@ func (c Config) Validate() error {
 			errs = append(errs, fmt.Errorf("Addresses: %w", err))
 		}
 	}
+	if strings.ContainsAny(c.Token, "\r\n") {
+		errs = append(errs, errors.New("Token: contains a line break; if it comes from a file, trim it"))
+	}
 	if c.MaxAttempts < 1 {
 		errs = append(errs, errors.New("MaxAttempts: must be positive"))
 	}

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"runtime"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -65,4 +66,11 @@ func TestOwnDeadlineIsNotTheFunctionsTimeout(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestNewRefusesATokenWithALineBreak(t *testing.T) {
+	_, err := New(Config{Addresses: []string{"a"}, Token: "secret\n"})
+	if err == nil || strings.Contains(err.Error(), "secret") {
+		t.Errorf("got %v", err)
+	}
 }
