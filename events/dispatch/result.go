@@ -52,6 +52,8 @@ type Result struct {
 	ContentType string `json:"content_type,omitempty"`
 	// Name is the name that the function has given its response, if any.
 	Name string `json:"name,omitempty"`
+	// StartedExecution means that the response only names the durable execution that the call has started.
+	StartedExecution bool `json:"started_execution,omitempty"`
 	// Error is the function's error, as JSON.
 	Error json.RawMessage `json:"error,omitempty"`
 	// Body holds a small response, and Blob is the digest of a large one.
@@ -139,6 +141,7 @@ func resultOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) *Result 
 		res.HTTPStatus = a.status
 		res.ContentType = a.contentType
 		res.Name = a.name
+		res.StartedExecution = a.execution
 		if a.failure != nil {
 			res.Error = failureBody(a.failure)
 		}

@@ -4897,6 +4897,9 @@ components:
           contentEncoding: base64
           description: '`response` is the response of a call that succeeded. If it is absent although it is not empty, fetch it separately.'
           type: string
+        started_execution:
+          description: '`started_execution` means that the function is durable, so the result only names the execution that the call has started.'
+          type: boolean
         status: {enum: [waiting, running, succeeded, failed, cancelled], type: string}
         took_ms:
           description: '`node` and `took_ms` are the node and duration of the current or last attempt.'
@@ -5459,6 +5462,9 @@ components:
         reason:
           description: '`reason` says why the last attempt failed, or why its response was not kept.'
           type: string
+        started_execution:
+          description: '`started_execution` means that the function is durable, so the result only names the execution that the call has started.'
+          type: boolean
         status: {enum: [waiting, running, succeeded, failed, cancelled], type: string}
         took_ms:
           description: '`node` and `took_ms` are the node and duration of the current or last attempt.'

@@ -271,6 +271,18 @@ func TestRateCountsCallsAndNotEvents(t *testing.T) {
 	}
 }
 
+func TestQueuedCallSaysThatItHasOnlyStartedAnExecution(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1)
+	c.deployDurable("order", wire.FunctionSpec{Rate: 1})
+	cl := c.client()
+	id, err := cl.InvokeAsync(t.Context(), &client.Call{App: "default", Function: "order", Body: []byte("{}")}, client.AsyncOptions{})
+	check(t, err)
+	if call, err := cl.WaitInvocation(t.Context(), "default", id); err != nil || !call.StartedExecution {
+		t.Errorf("got %+v, %v", call, err)
+	}
+}
+
 func TestExecutionsWaitForTheirRate(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)

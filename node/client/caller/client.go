@@ -111,6 +111,9 @@ func (r *remote) wait(ctx context.Context, id string) ([]byte, error) {
 	if err := r.api.InvocationResult(ctx, r.app, id, &output); err != nil {
 		return nil, err
 	}
+	if call.StartedExecution { // the output would decode as an empty struct
+		return nil, fmt.Errorf("the function is durable, so the call has only started %s; see `covey execution`", &output)
+	}
 	return output.Bytes(), statusError(call.HTTPStatus, output.Bytes())
 }
 

@@ -74,3 +74,17 @@ func TestNewRefusesATokenWithALineBreak(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestWaitDoesNotTakeTheStartOfAnExecutionForItsOutput(t *testing.T) {
+	f := functionOn(t, func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/result") {
+			_, _ = io.WriteString(w, `{"execution": "order-17"}`)
+			return
+		}
+		_, _ = io.WriteString(w, `{"status": "succeeded", "started_execution": true}`)
+	})
+	_, err := (&Function[int, struct{ Number int }]{f.name, f.backend}).Wait(t.Context(), "id")
+	if err == nil || !strings.Contains(err.Error(), "order-17") {
+		t.Errorf("got %v", err)
+	}
+}

@@ -30,7 +30,7 @@ type Receipt struct {
 	Duplicate bool
 	Status    string
 	// Execution is set instead if the function is durable, and names its execution. Calls with the same WithDedup share that.
-	// Wait and Cancel do not apply to it; see `covey execution`.
+	// Wait and Cancel do not apply to it; see `covey execution`. A call that waits for a delay or a rate has an ID even so.
 	Execution string
 }
 

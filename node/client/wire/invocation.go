@@ -57,6 +57,8 @@ type Invocation struct {
 	Bytes       int64  `json:"bytes,omitempty"`
 	// Name is the name that the function has given its response, if any.
 	Name string `json:"name,omitempty"`
+	// StartedExecution means that the function is durable, so the result only names the execution that the call has started.
+	StartedExecution bool `json:"started_execution,omitempty"`
 	// Dropped means that the function has run, but its response did not fit in the app's storage. Bytes is then its least size.
 	Dropped bool `json:"dropped,omitempty"`
 	// Output is the object that has the response, if the call has asked for that.
