@@ -46,7 +46,22 @@ func TestIntegrationBuildThatNeedsCgoSaysSo(t *testing.T) {
 		"vips/vips.go": "package vips\nimport \"C\"\nfunc Resize() {}",
 	})
 	err := compile(t.Context(), dir, t.TempDir()+"/out", wire.Platform{OS: "linux", Arch: runtime.GOARCH}, Options{Output: io.Discard})
-	if err == nil || !strings.Contains(err.Error(), "without cgo, which f/vips needs") {
+	if err == nil || !strings.Contains(err.Error(), "without cgo, which f/vips uses") {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestIntegrationBuildThatGetsAStubForCgoSaysSo(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	dir := testenv.Tree(t, map[string]string{
+		"go.mod": "module f\ngo 1.26.0\n", "main.go": `package main; import "f/sqlite"; func main() { sqlite.Open() }`,
+		"sqlite/sqlite.go": "package sqlite\nimport \"C\"\nfunc Open() {}",
+		"sqlite/stub.go":   "//go:build !cgo\n\npackage sqlite\nfunc Open() { panic(0) }",
+	})
+	var said strings.Builder
+	err := compile(t.Context(), dir, t.TempDir()+"/out", wire.Platform{OS: "linux", Arch: runtime.GOARCH}, Options{Output: &said})
+	if err != nil || !strings.Contains(said.String(), "warning: Covey builds without cgo, which f/sqlite uses") {
+		t.Errorf("got %v and %q", err, &said)
 	}
 }
