@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -16,10 +15,6 @@ import (
 	"github.com/covey-dev/covey/events/store"
 	"github.com/covey-dev/covey/internal/errdefs"
 )
-
-// slowestCommit is the rate, in bytes per second, that a commit's timeout allows for. gRPC does not show a request's progress.
-// A leader that has died is noticed much sooner, by its successor.
-const slowestCommit = 1 << 10
 
 // commitClient sends batches of transactions to the leader. It retries while callers
 // are waiting, and distinguishes definite failures from unknown outcomes.
@@ -146,7 +141,7 @@ func (c *commitClient) try(ctx context.Context, node string, batch []*pendingCom
 	for _, l := range batch {
 		size += l.bytes
 	}
-	ctx, cancel := context.WithTimeout(ctx, proposeTimeout+time.Duration(size/slowestCommit)*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, batchTimeout(size))
 	defer cancel()
 	res, status := client.Commit(ctx, &eventspb.CommitRequest{Txns: txns})
 	err = errorCodec().FromStatus(status)

@@ -26,8 +26,18 @@ type proposer interface {
 	readBarrier(ctx context.Context) error
 }
 
-// proposeTimeout limits one batch. Without a quorum, a proposal fails much sooner.
-const proposeTimeout = 15 * time.Second
+const (
+	// proposeTimeout limits a small batch. Without a quorum, a proposal fails much sooner.
+	proposeTimeout = 15 * time.Second
+	// slowestCommit is the rate, in bytes per second, that a batch's timeout allows for. Neither gRPC nor Raft shows
+	// a request's progress. A leader that has died is noticed much sooner, by its successor.
+	slowestCommit = 1 << 10
+)
+
+// batchTimeout limits a batch of size bytes, both on its way to the leader and from there to the followers.
+func batchTimeout(size int) time.Duration {
+	return proposeTimeout + time.Duration(size/slowestCommit)*time.Second
+}
 
 // writer batches transactions before proposing them.
 type writer struct {
@@ -103,6 +113,7 @@ type batchProposer struct {
 // call is one commit request. Its results are valid once done is closed.
 type call struct {
 	txns    []*eventspb.Txn
+	bytes   int
 	results []*eventspb.TxnResult
 	err     error
 	done    chan struct{}
@@ -133,7 +144,7 @@ func (p *batchProposer) commit(ctx context.Context, txns []*eventspb.Txn) ([]*ev
 		}
 		size += n
 	}
-	c := &call{txns: txns, done: make(chan struct{})}
+	c := &call{txns: txns, bytes: size, done: make(chan struct{})}
 	if err := p.calls.add(sized[*call]{c, size}); err != nil {
 		return nil, err
 	}
@@ -148,10 +159,12 @@ func (p *batchProposer) commit(ctx context.Context, txns []*eventspb.Txn) ([]*ev
 // flush proposes a batch and distributes the results.
 func (p *batchProposer) flush(batch []*call) {
 	var txns []*eventspb.Txn
+	size := 0
 	for _, c := range batch {
 		txns = append(txns, c.txns...)
+		size += c.bytes
 	}
-	ctx, cancel := context.WithTimeout(p.ctx, proposeTimeout)
+	ctx, cancel := context.WithTimeout(p.ctx, batchTimeout(size))
 	defer cancel()
 	results, err := p.proposer.propose(ctx, txns, p.urgent)
 	for _, c := range batch {
