@@ -22,8 +22,8 @@ const (
 	maxAttempts = 30
 	// minBackoff and maxBackoff bound the pause after a conflict.
 	minBackoff, maxBackoff = 250 * time.Microsecond, 8 * time.Millisecond
-	// writeTimeout limits a write, with its wait for other writers of the same items.
-	writeTimeout = 15 * time.Second
+	// lockTimeout limits the wait for this node's other writers of the same items. The broker limits each read and commit.
+	lockTimeout = 15 * time.Second
 	// tokenLifetime is how long DynamoDB remembers a client token.
 	tokenLifetime = 10 * time.Minute
 	// causeBytes is the room that a transaction leaves for events.AddCause.
@@ -45,15 +45,15 @@ type Token struct {
 // applied, and after any other error they have not. errdefs.ErrTooLarge means that the old items exceed
 // events.MaxGetBytes, or the new ones events.MaxTxnBytes.
 func (s *Store) Write(ctx context.Context, token Token, writes ...Write) ([]Result, error) {
-	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
-	defer cancel()
 	var contended []string
 	for _, w := range writes {
 		if w.readsOld() {
 			contended = append(contended, w.ID())
 		}
 	}
-	unlock, err := s.locks.Lock(ctx, contended)
+	waiting, cancel := context.WithTimeout(ctx, lockTimeout)
+	defer cancel()
+	unlock, err := s.locks.Lock(waiting, contended)
 	if err != nil {
 		return nil, ErrContended
 	}

@@ -2,10 +2,12 @@ package typed
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/covey-dev/covey/events/eventspb"
@@ -47,6 +49,26 @@ func TestDistantWritersOfABusyItemGetTheirShare(t *testing.T) {
 		writers.Wait()
 		if 2*slices.Min(updates) < slices.Max(updates) {
 			t.Errorf("the nodes made %v updates", updates)
+		}
+	})
+}
+
+func TestSlowCommitSucceedsAndTheNextWriterIsRefused(t *testing.T) {
+	t.Parallel()
+	testenv.FakeTime(t, func(t *testing.T) {
+		f := newFixture(t, "")
+		s := New(distant{f.broker, time.Minute}, f.control, time.Now)
+		first, second := f.increment(item("a", 1)), f.increment(item("a", 1))
+		var writer sync.WaitGroup
+		defer writer.Wait()
+		writer.Go(func() {
+			if _, err := s.Write(f.ctx, Token{}, first); err != nil {
+				t.Errorf("the slow write: %v", err)
+			}
+		})
+		synctest.Wait()
+		if _, err := s.Write(f.ctx, Token{}, second); !errors.Is(err, ErrContended) {
+			t.Errorf("the write behind it: %v", err)
 		}
 	})
 }
