@@ -6,16 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/errdefs"
 )
-
-// commitTimeout includes storing the large events as blobs.
-const commitTimeout = time.Minute
 
 // sink returns the Sink of a feed. ctx bounds the events in process.
 func (m *Manager) sink(ctx context.Context, f *Feed) Sink {
@@ -49,7 +45,8 @@ func (m *Manager) policy(f *Feed) Policy {
 	return p
 }
 
-// commit implements [Sink.Commit]. The checkpoint is an item in the feed's keyspace.
+// commit implements [Sink.Commit]. The checkpoint is an item in the feed's keyspace. It has no timeout,
+// because the blob store and the broker give up if they make no progress.
 func (m *Manager) commit(ctx context.Context, f *Feed, c Checkpoint, messages []*eventspb.Message) (uint64, error) {
 	view := m.cfg.View()
 	if engine := m.engineOf(view, f); len(messages) > 0 && (engine == nil || !engine.Copies) {
@@ -62,8 +59,6 @@ func (m *Manager) commit(ctx context.Context, f *Feed, c Checkpoint, messages []
 		}
 		ctx = events.WithoutQuota(ctx)
 	}
-	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
-	defer cancel()
 	ctx, write := events.BeginWrite(ctx, f.App)
 	defer write.End()
 	txn := &eventspb.Txn{
