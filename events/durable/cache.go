@@ -61,7 +61,7 @@ func (c *cache) acquire(ctx context.Context, ref Ref) (*slot, error) {
 	case s.lock <- struct{}{}:
 		return s, nil
 	case <-ctx.Done():
-		return nil, fmt.Errorf("%w: wait for other changes of the execution: %w", events.ErrUnavailable, ctx.Err())
+		return nil, fmt.Errorf("%w: wait for other changes of the execution: %w", events.ErrUnavailable, context.Cause(ctx))
 	}
 }
 

@@ -22,8 +22,6 @@ import (
 )
 
 const (
-	// changeTimeout limits one change with its retries. The SDKs wait 50 s for a checkpoint.
-	changeTimeout = 30 * time.Second
 	// changesKept is the length of Execution.changes.
 	changesKept = 8
 	// attrGeneration holds Execution.generation in a message of the run queue.
@@ -33,8 +31,8 @@ const (
 // update applies a rule to an execution and commits the change. If another node was faster, it
 // applies the rule again.
 func (e *Engine) update(ctx context.Context, ref Ref, apply rule) (*change, error) {
-	ctx, cancel := context.WithTimeout(events.WithoutQuota(ctx), changeTimeout)
-	defer cancel()
+	ctx, limit := withTimeLimit(events.WithoutQuota(ctx))
+	defer limit.release()
 	s, err := e.cache.acquire(ctx, ref)
 	if err != nil {
 		return nil, err
@@ -43,7 +41,10 @@ func (e *Engine) update(ctx context.Context, ref Ref, apply rule) (*change, erro
 	var sent *change // a retried commit can conflict with its own first attempt
 	for fresh := s.revision == 0; ; fresh = true {
 		if fresh {
-			if err := e.refresh(ctx, ref, s); err != nil {
+			resume := limit.pause()
+			err := e.refresh(ctx, ref, s)
+			resume()
+			if err != nil {
 				return nil, err
 			}
 			if sent != nil && slices.Contains(s.head.Changes, sent.head.Changes[0]) {
@@ -65,7 +66,7 @@ func (e *Engine) update(ctx context.Context, ref Ref, apply rule) (*change, erro
 		if c.head.Trial != nil && !slices.Contains(openKeys(s.head), openKey(c.head)) {
 			conditions = append(conditions, atRevision(ref.keyspace(), sealKey(c.head.Version), 0))
 		}
-		revision, err := e.commit(ctx, c, conditions...)
+		revision, err := e.commit(ctx, limit, c, conditions...)
 		if refusal, ok := errors.AsType[*events.ConditionError](err); ok && refusal.Index == 1 {
 			return nil, conflict("version %d of %s is being deleted", c.head.Version, ref.Function)
 		}
@@ -105,7 +106,7 @@ func isConflict(err error) bool {
 
 // commit writes a change and returns the head's revision. The conditions must fail once it is
 // written, because it is sent again while its outcome is unknown.
-func (e *Engine) commit(ctx context.Context, c *change, conditions ...*eventspb.Condition) (revision uint64, err error) {
+func (e *Engine) commit(ctx context.Context, limit *timeLimit, c *change, conditions ...*eventspb.Condition) (revision uint64, err error) {
 	writing, abandon := context.WithCancel(ctx)
 	defer abandon()
 	ctx, write := events.BeginWrite(writing, c.head.App)
@@ -118,8 +119,13 @@ func (e *Engine) commit(ctx context.Context, c *change, conditions ...*eventspb.
 	if err != nil {
 		return 0, fmt.Errorf("find the dead letter of execution %s: %w", c.head.Name, err)
 	}
+	resume := limit.pause()
 	blob, err := e.spill(ctx, c)
+	resume()
 	if err != nil {
+		return 0, err
+	}
+	if err := e.checkSeal(c.head, conditions); err != nil {
 		return 0, err
 	}
 	c.head.Changes = append([]uint32{rand.Uint32()}, c.head.Changes[:min(len(c.head.Changes), changesKept-1)]...)
@@ -147,6 +153,16 @@ func (e *Engine) commit(ctx context.Context, c *change, conditions ...*eventspb.
 			return 0, fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, err)
 		}
 	}
+}
+
+// checkSeal fails the condition on a version's seal, if there is one, once the version is deleted. A slow
+// transfer can outlast the seal itself.
+func (e *Engine) checkSeal(h *durablepb.Execution, conditions []*eventspb.Condition) error {
+	i := slices.IndexFunc(conditions, func(c *eventspb.Condition) bool { return c.GetKey() == sealKey(h.Version) })
+	if i >= 0 && e.cfg.Control.View().Version(versionKey(h.App, h.Function, h.Version)) == nil {
+		return &events.ConditionError{Index: i}
+	}
+	return nil
 }
 
 // txn returns the transaction of a change, and adds its size to the head. blob is the result of spill.

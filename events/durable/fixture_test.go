@@ -45,6 +45,8 @@ type fixture struct {
 	endings  sync.Map // of dispatch.Ending, by execution
 	renewals atomic.Int32
 	worker   *Engine
+	// onPut, if set, is called while a blob is being stored.
+	onPut func()
 }
 
 type control struct{ *statetest.Cluster }
@@ -140,7 +142,13 @@ func (f *fixture) limit(l *clusterpb.Limits) {
 	f.cluster.Do(&clusterpb.Command{Op: &clusterpb.Command_PutLimits{PutLimits: &clusterpb.PutLimits{App: "shop", Limits: l}}})
 }
 
-func (f *fixture) Put(_ context.Context, r io.Reader) (string, int64, error) {
+func (f *fixture) Put(ctx context.Context, r io.Reader) (string, int64, error) {
+	if f.onPut != nil {
+		f.onPut()
+	}
+	if err := ctx.Err(); err != nil {
+		return "", 0, err
+	}
 	data, err := io.ReadAll(r)
 	digest := fmt.Sprintf("%x", sha256.Sum256(data))
 	f.blobs.Store(digest, data)

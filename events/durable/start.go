@@ -93,8 +93,8 @@ func busy(v *state.Version, reason string) error {
 // start creates an execution from the given parts of its head, or returns the one that has its name.
 // settle, which may be nil, commits with a new execution.
 func (e *Engine) start(ctx context.Context, v *state.Version, h *durablepb.Execution, input []byte, settle *eventspb.Settle) (_ *durablepb.Execution, created bool, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
-	defer cancel()
+	ctx, allowed := withTimeLimit(ctx)
+	defer allowed.release()
 	h.App = string(v.Key.App)
 	h.Function = string(v.Key.Function)
 	h.Version = uint64(v.Key.Number)
@@ -118,7 +118,7 @@ func (e *Engine) start(ctx context.Context, v *state.Version, h *durablepb.Execu
 	if h.Parent != nil { // each level has more, or callers could take all the room that their calls need
 		room += uint64(h.Depth) * (room/plugins.MaxDepth + 1)
 	}
-	_, err = e.commit(ctx, c,
+	_, err = e.commit(ctx, allowed, c,
 		atRevision(keyspace, namePrefix+h.Name, 0), atRevision(keyspace, sealKey(h.Version), 0),
 		&eventspb.Condition{Keyspace: openKeyspace(h.App), Test: &eventspb.Condition_Fewer{Fewer: room}})
 	refusal, refused := errors.AsType[*events.ConditionError](err)
