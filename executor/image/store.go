@@ -28,8 +28,7 @@ const (
 	maxLayers = 127
 	// maxUnpacking bounds the layers that are unpacked at once, and so the memory for it.
 	maxUnpacking = 2
-	// fillTimeout bounds fetching and unpacking an image. Only a hung disk or unreachable
-	// peers should exceed it.
+	// fillTimeout bounds filling a directory by a recipe, and merging an image.
 	fillTimeout = 30 * time.Minute
 )
 
@@ -255,11 +254,10 @@ func layerNames(digests []string) []string {
 	return names
 }
 
-// fill reads an image's config and unpacks the layers that are missing.
+// fill reads an image's config and unpacks the layers that are missing. It has no timeout, because
+// an image can have gigabytes, and the blob store ends a fetch that stands still.
 func (s *Store) fill(app, config string, digests, names []string) (Image, error) {
-	ctx, cancel := context.WithTimeout(s.ctx, fillTimeout)
-	defer cancel()
-	img, diffIDs, err := s.readConfig(ctx, config)
+	img, diffIDs, err := s.readConfig(s.ctx, config)
 	if err != nil {
 		return Image{}, err
 	}
@@ -268,7 +266,7 @@ func (s *Store) fill(app, config string, digests, names []string) (Image, error)
 	}
 	var below stack
 	for i, digest := range digests {
-		l, err := s.layer(app, names[i], func(l *layer) error { return s.unpack(ctx, l, names[i], digest, below) })
+		l, err := s.layer(app, names[i], func(l *layer) error { return s.unpack(s.ctx, l, names[i], digest, below) })
 		if err == nil && l.DiffID != diffIDs[i] {
 			err = fmt.Errorf("%w: the layer's content has the digest %s, but the config expects %.80q", ErrInvalid, l.DiffID, diffIDs[i])
 		}
@@ -301,7 +299,7 @@ func (s *Store) layer(app, name string, create func(*layer) error) (*layer, erro
 		}
 		close(l.ready)
 	}
-	<-l.ready // the other image's context also ends with Close or fillTimeout
+	<-l.ready // the other image's context also ends with Close
 	return l, l.err
 }
 

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
@@ -64,6 +65,15 @@ func TestEachBlobIsOpenedOnceEvenIfCallersCancel(t *testing.T) {
 	if n := f.opened.Load(); n != 5 || a.Dirs[1] != b.Dirs[1] || a.Dirs[0] == b.Dirs[0] {
 		t.Errorf("opened %d blobs for %v and %v, want 2 configs and 3 layers", n, a.Dirs, b.Dirs)
 	}
+}
+
+func TestImageMayArriveSlowly(t *testing.T) {
+	t.Parallel()
+	testenv.FakeTime(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.before = func(ctx context.Context, _ string) error { <-time.After(time.Hour); return ctx.Err() }
+		f.acquire("base", "top")
+	})
 }
 
 func TestSettingsThatCannotStartAProgramAreRefused(t *testing.T) {
