@@ -12,7 +12,8 @@ import (
 )
 
 // slowestFetch is the rate in bytes per second below which a call's deadline ends the fetch of its payload.
-const slowestFetch = 1 << 20
+// It is an eighth of 1 Mbit/s. The blob store ends a fetch that stands still much sooner.
+const slowestFetch = 16 << 10
 
 // fetchTime returns how much a payload, which may be nil, adds to a call's deadline.
 func fetchTime(in *plugins.Input) time.Duration {

@@ -6,6 +6,7 @@ import (
 	"io"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/plugins"
@@ -82,5 +83,14 @@ func TestPayloadsInUseLeaveAboutHalfOfTheSpareDisk(t *testing.T) {
 	}
 	if blobs.spare != 20 {
 		t.Errorf("%d of 40 bytes are left", blobs.spare)
+	}
+}
+
+func TestDeadlineAllowsForAPayloadOnASharedSlowLink(t *testing.T) {
+	t.Parallel()
+	const size, rate = 100 << 20, 1_000_000 / 8 / 4 // a quarter of 1 Mbit/s
+	needed := size / rate * time.Second
+	if got := fetchTime(&plugins.Input{Pieces: []plugins.Piece{{Bytes: size}}}); got < needed {
+		t.Errorf("the fetch gets %v, and needs %v", got, needed)
 	}
 }
