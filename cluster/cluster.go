@@ -526,6 +526,11 @@ func Distance(c *Cluster, node state.NodeID) time.Duration {
 	return c.mux.Distance(peernet.NodeID(node))
 }
 
+// Slack returns how much longer another node may take to respond to c's; see [peernet.Mux.Slack].
+func Slack(c *Cluster, node state.NodeID) time.Duration {
+	return c.mux.Slack(peernet.NodeID(node))
+}
+
 // Listen returns a listener for a protocol on the peer port. Connections are mutually
 // authenticated; peernet.PeerOf identifies the peer.
 func (c *Cluster) Listen(proto string) (net.Listener, error) {

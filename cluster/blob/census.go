@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/covey-dev/covey/internal/rpcwait"
 )
 
 const (
@@ -21,7 +23,7 @@ const (
 	shardCount = 256
 	// listPage is the number of digests after which an inventory's page ends with its shard.
 	listPage = 30_000
-	// probeTimeout is how long a census waits for a node to respond at all.
+	// probeTimeout is how long a census waits for a node to respond at all, if its link is not full.
 	probeTimeout = 3 * time.Second
 	// cheapCensus is the number of blobs up to which every caller gets a new census.
 	cheapCensus = 10_000
@@ -169,12 +171,6 @@ func (s *Store) LastCensus() (_ Census, ok bool) {
 
 // roster probes the members that are believed to be up.
 func (s *Store) roster(ctx context.Context) roster {
-	timeout := probeTimeout
-	if deadline, ok := ctx.Deadline(); ok {
-		timeout = min(timeout, time.Until(deadline)/2)
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
 	members := s.cfg.Owners(Digest{}) // every ring contains all members
 	found := make([]presence, len(members))
 	var probes sync.WaitGroup
@@ -182,7 +178,7 @@ func (s *Store) roster(ctx context.Context) roster {
 		found[i].Member = s.cfg.Member(node)
 		if s.liveRank(node) == 0 {
 			probes.Go(func() {
-				inv, err := s.list(ctx, node, shardCount)
+				inv, err := s.probe(ctx, node)
 				found[i].responds = err == nil
 				found[i].epoch = inv.Epoch
 				found[i].full = inv.Full
@@ -197,11 +193,25 @@ func (s *Store) roster(ctx context.Context) roster {
 	return r
 }
 
+// probe returns an empty page of a node's inventory. It leaves half of ctx's time for the census.
+func (s *Store) probe(ctx context.Context, node string) (Inventory, error) {
+	timeout := probeTimeout
+	if s.cfg.Slack != nil {
+		timeout += s.cfg.Slack(node)
+	}
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = min(timeout, time.Until(deadline)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return s.list(ctx, node, shardCount)
+}
+
 func (s *Store) list(ctx context.Context, node string, shard int) (Inventory, error) {
 	if node == s.cfg.Self {
 		return s.ServeList(shard), nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.StallTimeout)
+	ctx, cancel := rpcwait.WithTimeout(ctx, s.cfg.StallTimeout, nil)
 	defer cancel()
 	inv, err := s.cfg.Transport.List(ctx, node, shard)
 	if err == nil && inv.Next <= shard && shard < shardCount {

@@ -81,6 +81,8 @@ type Config struct {
 	Nodes func() []string
 	// Distance returns the round trip to a node that has just answered, without any queue. Nodes needs it.
 	Distance func(node string) time.Duration
+	// Slack returns how much longer a node may take to respond, because its link is full. Nil means no longer.
+	Slack func(node string) time.Duration
 
 	// Referenced yields every digest that the cluster references, and whether that reference is [Transient].
 	// It may query other nodes. It must return an error if the result could be stale, which prevents any
