@@ -49,7 +49,7 @@ func TestHolderThatStandsStillDelaysOnlyOneRead(t *testing.T) {
 		testenv.FakeTime(t, func(t *testing.T) {
 			c := newCluster(t, "a", "b", "c")
 			d := mustPut(t, c.stores["a"], content(1, 100))
-			hung := &hungDisk{Transport: &wire{c}, node: "b", midway: tc.midway}
+			hung := &hungDisk{Transport: &wire{c: c}, node: "b", midway: tc.midway}
 			x := c.cacheOnly(nil, func(cfg *Config) { cfg.Transport = hung })
 			var readers sync.WaitGroup
 			for range 100 {

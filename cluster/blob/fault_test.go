@@ -173,7 +173,7 @@ var writers = map[string]func(ctx context.Context, s *Store, data []byte) error{
 	},
 	"receive": func(ctx context.Context, s *Store, data []byte) error {
 		defer s.inMemory.add(Sum(data), data)() // so that it can play the writer too
-		return s.ServeCopy(ctx, Sum(data), s.cfg.Self, nil)
+		return s.ServeCopy(ctx, CopyOrder{Digest: Sum(data), From: s.cfg.Self}, nil)
 	},
 }
 

@@ -122,7 +122,7 @@ func TestHungNodeTimesOut(t *testing.T) {
 	t.Parallel()
 	testenv.FakeTime(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b")
-		s := c.open("a", func(cfg *Config) { cfg.Transport = hung{&wire{c}} })
+		s := c.open("a", func(cfg *Config) { cfg.Transport = hung{&wire{c: c}} })
 		if _, err := s.Open(t.Context(), Sum([]byte("x"))); !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, ErrNotFound) {
 			t.Errorf("got %v", err)
 		}

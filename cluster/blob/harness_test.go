@@ -64,7 +64,7 @@ func newCluster(t testing.TB, nodes ...string) *cluster {
 
 func (c *cluster) config(node string) Config {
 	cfg := DefaultConfig()
-	cfg.Dir, cfg.Self, cfg.Transport = c.dirs[node], node, &wire{c}
+	cfg.Dir, cfg.Self, cfg.Transport = c.dirs[node], node, &wire{c, node}
 	cfg.FreeMin, cfg.ScrubRate = 0, 1<<40
 	cfg.Owners = func(d Digest) []string {
 		c.mu.Lock()
@@ -148,7 +148,10 @@ func (c *cluster) holders(d Digest) []string {
 }
 
 // wire implements Transport for a cluster.
-type wire struct{ c *cluster }
+type wire struct {
+	c    *cluster
+	self string
+}
 
 func (w *wire) to(node string) (*Store, error) {
 	w.c.mu.Lock()
@@ -213,7 +216,7 @@ func (w *wire) Copy(ctx context.Context, node string, d Digest, from string, pro
 		err = w.c.onCopy(node, from)
 	}
 	if err == nil {
-		err = s.ServeCopy(ctx, d, from, progress)
+		err = s.ServeCopy(ctx, CopyOrder{Digest: d, Writer: w.self, From: from}, progress)
 	}
 	if err == nil {
 		_, err = w.to(node) // it may have died meanwhile

@@ -192,7 +192,10 @@ func TestWritesWaitForABusyOwner(t *testing.T) {
 		var writers sync.WaitGroup
 		var most atomic.Int64
 		c.onGet = func(string, int64, []byte) error {
-			most.Store(max(most.Load(), int64(len(c.stores["a"].receiving))))
+			slots := &c.stores["a"].receiving
+			slots.mu.Lock()
+			most.Store(max(most.Load(), int64(len(slots.writers))))
+			slots.mu.Unlock()
 			time.Sleep(time.Second)
 			return nil
 		}

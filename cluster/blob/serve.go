@@ -6,12 +6,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"sync"
 	"time"
 )
 
 const (
 	// receiveMax limits the copies that arrive at once. Further writers get ErrBusy.
 	receiveMax = 64
+	// writerMax is one writer's share of those. It is more than the turns of its writes, and leaves some
+	// for other writers however slow it is.
+	writerMax = 48
 	// progressPeriod is how often a writer hears that its copy moves.
 	progressPeriod = 200 * time.Millisecond
 )
@@ -81,22 +86,27 @@ func (r *served) Read(p []byte) (int, error) {
 	return n, nil
 }
 
+// CopyOrder is a request from the node Writer to read a blob from the node From.
+type CopyOrder struct {
+	Digest       Digest
+	Writer, From string
+}
+
 // ServeCopy is the server side of Transport.Copy. It calls progress on the caller's goroutine.
-func (s *Store) ServeCopy(ctx context.Context, d Digest, from string, progress func(arrived int64)) error {
+func (s *Store) ServeCopy(ctx context.Context, order CopyOrder, progress func(arrived int64)) error {
+	d := order.Digest
 	s.lease(d)
 	defer s.lease(d)
 	if have, err := s.holds(ctx, d); have || err != nil {
 		return err
 	}
-	select {
-	case s.receiving <- struct{}{}:
-		defer func() { <-s.receiving }()
-	default:
+	if !s.receiving.take(order.Writer) {
 		return ErrBusy
 	}
+	defer s.receiving.release(order.Writer)
 	in := &arrival{digest: d, keepFree: s.watermark(), progress: progress}
 	defer s.arrivals.add(d, in)()
-	if err := s.pull(ctx, in, []string{from}); err != nil {
+	if err := s.pull(ctx, in, []string{order.From}); err != nil {
 		return err
 	}
 	s.metrics.received.Add(float64(in.bytes.Load()))
@@ -113,4 +123,34 @@ func (s *Store) holds(ctx context.Context, d Digest) (bool, error) {
 		return false, err
 	}
 	return s.touch(d), f.Close()
+}
+
+// receiveSlots counts the copies that are arriving. It is safe for concurrent use.
+type receiveSlots struct {
+	mu      sync.Mutex
+	writers []string // one for each copy
+}
+
+// take reports whether a slot was free, and within the writer's share.
+func (r *receiveSlots) take(writer string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	held := 0
+	for _, w := range r.writers {
+		if w == writer {
+			held++
+		}
+	}
+	if len(r.writers) == receiveMax || held == writerMax {
+		return false
+	}
+	r.writers = append(r.writers, writer)
+	return true
+}
+
+func (r *receiveSlots) release(writer string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	i := slices.Index(r.writers, writer)
+	r.writers = slices.Delete(r.writers, i, i+1)
 }

@@ -2,7 +2,9 @@ package blob
 
 import (
 	"context"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/stats"
@@ -53,4 +55,37 @@ func TestCensusTellsASlowNodeFromASilentOne(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestOneSlowWriterLeavesAnOwnerToOthers(t *testing.T) {
+	t.Parallel()
+	testenv.FakeTime(t, func(t *testing.T) {
+		c := newCluster(t, "a")
+		owner, slow, quick := c.stores["a"], c.cache("slow", nil), c.cache("quick", nil)
+		flowing := make(chan struct{})
+		c.onGet = func(node string, _ int64, _ []byte) error {
+			if node == "slow" {
+				<-flowing
+			}
+			return nil
+		}
+		order := func(writer *Store, seed uint64) error {
+			data := content(seed, 100)
+			defer writer.inMemory.add(Sum(data), data)()
+			return owner.ServeCopy(t.Context(), CopyOrder{Digest: Sum(data), Writer: writer.cfg.Self, From: writer.cfg.Self}, nil)
+		}
+		var copies sync.WaitGroup
+		for seed := range uint64(receiveMax) {
+			copies.Go(func() { _ = order(slow, seed) })
+		}
+		synctest.Wait()
+		if err := order(quick, receiveMax); err != nil {
+			t.Errorf("another writer: %v", err)
+		}
+		close(flowing)
+		copies.Wait()
+		if err := order(slow, receiveMax+1); err != nil {
+			t.Errorf("the slow writer, afterwards: %v", err)
+		}
+	})
 }

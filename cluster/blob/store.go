@@ -39,8 +39,9 @@ type Store struct {
 	shards [shardCount]atomic.Bool
 	// reads has the rates from other nodes, sends those to them, and relays those at which they have got this node's writes from each other.
 	reads, sends, relays throughput.Table
-	// These hold a value for each write that is replicating, and each copy that is arriving.
-	largeTurns, smallTurns, receiving chan struct{}
+	// These hold a value for each write that is replicating.
+	largeTurns, smallTurns chan struct{}
+	receiving              receiveSlots
 	// arrivals holds the blobs that this node is getting, and inMemory those that it writes without a disk.
 	arrivals registry[*arrival]
 	inMemory registry[[]byte]
@@ -136,7 +137,6 @@ func Open(cfg Config) (*Store, error) {
 	s.flights.init()
 	s.largeTurns = make(chan struct{}, largeTurns)
 	s.smallTurns = make(chan struct{}, smallTurns)
-	s.receiving = make(chan struct{}, receiveMax)
 	s.epoch.Store(rand.Uint64())
 	if err := s.makeDirs(); err != nil {
 		return nil, fmt.Errorf("open blob store: %w", err)

@@ -128,7 +128,7 @@ func TestClosedStoreSaysSo(t *testing.T) {
 	if _, err := s.Open(t.Context(), d); !errors.Is(err, ErrClosed) {
 		t.Errorf("Open: %v", err)
 	}
-	if err := s.ServeCopy(t.Context(), Sum([]byte("x")), "a", nil); !errors.Is(err, ErrClosed) {
+	if err := s.ServeCopy(t.Context(), CopyOrder{Digest: Sum([]byte("x")), From: "a"}, nil); !errors.Is(err, ErrClosed) {
 		t.Errorf("ServeCopy: %v", err)
 	}
 }

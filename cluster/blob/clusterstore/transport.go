@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/cluster/blob/blobpb"
 	"github.com/covey-dev/covey/cluster/state"
@@ -230,7 +231,9 @@ func (s *server) Copy(req *blobpb.CopyRequest, replies blobpb.Blobs_CopyServer) 
 	if err != nil {
 		return err
 	}
-	return errorCodec().ToStatus(s.store.ServeCopy(replies.Context(), d, req.GetFrom(), func(arrived int64) {
+	writer, _ := cluster.PeerID(replies.Context())
+	order := blob.CopyOrder{Digest: d, Writer: string(writer), From: req.GetFrom()}
+	return errorCodec().ToStatus(s.store.ServeCopy(replies.Context(), order, func(arrived int64) {
 		_ = replies.Send(&blobpb.CopyReply{Arrived: arrived}) // a failure ends the context
 	}))
 }
