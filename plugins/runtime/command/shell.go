@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"regexp"
 	"slices"
+	"strings"
 
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
@@ -71,16 +72,23 @@ func (h *host) prepareLine(w *workspace, r *run, path string) (*executable, erro
 // in single quotes. Running the line with `set -u` would not tell, because a pipeline hides the failure.
 func needsArgument(line string) bool {
 	argument := regexp.MustCompile(`^\$([1@*]|\{[1@*]([^-:0-9]|:[^-]))`)
-	var quote byte
+	// closers has what ends each open quote, substitution or subshell. A substitution has quotes of its own.
+	closers := []byte{0}
 	for i := 0; i < len(line); i++ {
+		closer := closers[len(closers)-1]
 		switch c := line[i]; {
-		case c == quote:
-			quote = 0
-		case quote == '\'':
+		case c == closer && c != 0:
+			closers = closers[:len(closers)-1]
+		case closer == '\'':
 		case c == '\\':
 			i++
-		case quote == 0 && (c == '\'' || c == '"'):
-			quote = c
+		case c == '"', c == '`', c == '\'' && closer != '"':
+			closers = append(closers, c)
+		case c == '(' && closer != '"':
+			closers = append(closers, ')')
+		case strings.HasPrefix(line[i:], "$("):
+			closers = append(closers, ')')
+			i++
 		case c == '$' && argument.MatchString(line[i:]):
 			return true
 		}

@@ -21,3 +21,22 @@ func TestALineNeedsItsArgumentOnlyIfTheShellExpandsIt(t *testing.T) {
 		}
 	}
 }
+
+func TestASubstitutionHasQuotesOfItsOwn(t *testing.T) {
+	t.Parallel()
+	for line, want := range map[string]bool{
+		`echo "sum: $(awk '{s += $1} END {print s}')"`: false,
+		"echo \"sum: `awk '{print $1}'`\"":             false,
+		`echo "$( (sort) | awk '{print $1}')"`:         false,
+		`echo "$(echo ")" | awk '{print $1}')"`:        false,
+		`echo "$(basename "$1")"`:                      true,
+		`echo "$(date) is '$1'"`:                       true,
+		"echo \"`date` is '$1'\"":                      true,
+		`echo "$((1 + 2)) (is '$1')"`:                  true,
+		`case x in x) echo "$1";; esac`:                true,
+	} {
+		if got := needsArgument(line); got != want {
+			t.Errorf("%s: got %v", line, got)
+		}
+	}
+}
