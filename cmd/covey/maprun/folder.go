@@ -111,7 +111,8 @@ func (f *outFolder) prepare(name string, in *client.MapInput) {
 // claim reports whether a result may replace or remove the file of its name. That file must not lie behind a
 // symbolic link, nor belong to a name that the file system takes for the same, and that has claimed it first.
 func (f *outFolder) claim(name string) bool {
-	if !isResultName(name) {
+	// Git also takes a folder with HEAD, objects and refs for a repository, and runs the commands that its config names.
+	if !isResultName(name) || f.fold(filepath.Base(name)) == f.fold("HEAD") {
 		return false
 	}
 	for dir := filepath.Dir(name); dir != "."; dir = filepath.Dir(dir) {
@@ -137,14 +138,19 @@ func (f *outFolder) claim(name string) bool {
 
 // claimSpellingLocked reports whether owner is the first to use a path that the file system takes for the given one.
 func (f *outFolder) claimSpellingLocked(path, owner string) bool {
-	for _, fold := range f.folds {
-		path = fold(path)
-	}
-	file := shortHash([]byte(path))
+	file := shortHash([]byte(f.fold(path)))
 	if _, taken := f.spellings[file]; !taken {
 		f.spellings[file] = shortHash([]byte(owner))
 	}
 	return f.spellings[file] == shortHash([]byte(owner))
+}
+
+// fold returns one spelling for all paths that the file system takes for the same.
+func (f *outFolder) fold(path string) string {
+	for _, fold := range f.folds {
+		path = fold(path)
+	}
+	return path
 }
 
 // canCreate reports whether the file system takes a name, and no other result is in its way. A bucket can have both a and a/b.

@@ -77,6 +77,20 @@ func TestNoSpellingOfAResultReachesGitOrTheJournal(t *testing.T) {
 	}
 }
 
+func TestResultsCannotMakeAFolderIntoABareRepository(t *testing.T) {
+	t.Parallel()
+	folder := &outFolder{dir: t.TempDir()}
+	for name, want := range map[string]bool{"HEAD": false, "a/HEAD": false, "head": true, "HEAD.txt": true, "HEAD/a": true} {
+		if got := folder.accepts(name); got != want {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+	caseless := &outFolder{dir: t.TempDir(), folds: []func(string) string{strings.ToLower}, spellings: map[uint64]uint64{}}
+	if caseless.accepts("a/Head") {
+		t.Error("a result may be named Head where the file system ignores case")
+	}
+}
+
 func TestKeyThatIsNoFileBelowTheFolderFailsAlone(t *testing.T) {
 	t.Parallel()
 	for _, key := range []string{"", ".", "../a", "/a", "a//b", "a/", journalFile, ".COVEY-MAP", "a/.Git/config", "a\x00", "a/" + strings.Repeat("b", 256)} {
