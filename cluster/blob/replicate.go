@@ -17,6 +17,8 @@ const (
 	hedgeAfter = 2 * time.Second
 	// attempts limits how often each node may fail a write. A patient one goes on until nothing has moved for patientFor.
 	attempts, patientFor = 3, 90 * time.Second
+	// busyFor is how long a write that stands still keeps asking a busy owner. Some writers have no deadline.
+	busyFor = 10 * time.Minute
 	// yieldAfter is how long a write stands still before it passes its turn on.
 	yieldAfter = 5 * time.Second
 	// maxLate limits the writes that go on copying after they have returned. Repair completes the others.
@@ -342,10 +344,13 @@ func (c *chain) ended(h *hop, err error) {
 	}
 	outage := c.patient && time.Since(c.moved) < patientFor
 	hopeful := c.failures[h.to] < attempts || outage && h.arrived == 0
+	if errors.Is(err, ErrBusy) {
+		hopeful = time.Since(c.moved) < busyFor
+	}
 	switch {
 	case errors.Is(err, errOvertaken): // it is still an owner
 		c.waiting = slices.Insert(c.waiting, 0, h.to)
-	case errors.Is(err, ErrBusy), hopeful && !isPermanent(err):
+	case hopeful && !isPermanent(err):
 		c.waiting = s.aliveFirst(append(c.waiting, h.to))
 		c.source = s.cfg.Self
 	default:

@@ -335,6 +335,20 @@ func TestBusyOwnerKeepsItsAttempts(t *testing.T) {
 	})
 }
 
+func TestWriteGivesUpOnAnOwnerThatStaysBusy(t *testing.T) {
+	t.Parallel()
+	testenv.FakeTime(t, func(t *testing.T) {
+		c := newCluster(t, "a", "b")
+		c.onCopy = func(string, string) error { return ErrBusy }
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		_, _, err := c.stores["a"].Put(ctx, bytes.NewReader(content(1, 1000)))
+		if !errors.Is(err, ErrNotDurable) || ctx.Err() != nil {
+			t.Errorf("the write ended with %v, and its context with %v", err, ctx.Err())
+		}
+	})
+}
+
 func TestPatientWriteLeavesAZoneWhoseOwnerFails(t *testing.T) {
 	t.Parallel()
 	testenv.FakeTime(t, func(t *testing.T) {
