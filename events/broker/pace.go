@@ -111,7 +111,9 @@ func (c *messageLease) freeCall() {
 func (l *leaseManager) endCall(c *messageLease, s *eventspb.Settle) {
 	q := c.queue
 	if r := c.placement.Rate; r.PerSecond > 0 {
-		l.bucket(q, r).tokens -= float64(max(s.GetExtraCalls(), -1))
+		// Splitting a batch makes fewer than two calls for each message. A false report's debt would outlast its node.
+		most := 2 * max(q.policy.Batch, 1)
+		l.bucket(q, r).tokens -= float64(min(max(int(s.GetExtraCalls()), -1), most))
 	}
 	if !c.counted {
 		return

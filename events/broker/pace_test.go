@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"math"
 	"slices"
 	"testing"
 	"time"
@@ -88,4 +89,16 @@ func TestNodeThatIsStartingGetsOneCallOfARate(t *testing.T) {
 			p.Errorf("%d calls wait for three instances", len(ran))
 		}
 	})
+}
+
+func TestNodeCannotSpendMoreOfARateThanItsBatchCould(t *testing.T) {
+	t.Parallel()
+	now := time.Now()
+	rate := events.Rate{PerSecond: 1}
+	l := &leaseManager{buckets: map[state.FunctionKey]*tokenBucket{rate.Function: {filled: now}}}
+	c := &messageLease{queue: &queueState{policy: events.Policy{Batch: 10}}, placement: events.Placement{Rate: rate}}
+	l.endCall(c, &eventspb.Settle{ExtraCalls: math.MaxInt32})
+	if wait := l.bucket(c.queue, rate).wait(rate, now.Add(time.Minute)); wait > 0 {
+		t.Errorf("a minute after a batch of ten, the function waits another %v", wait)
+	}
 }
