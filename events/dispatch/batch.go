@@ -456,7 +456,7 @@ func (b *batch) invokeOnce(ctx context.Context, req *plugins.Call, avoid string,
 	}
 	answered := time.Now()
 	o.response = &response{
-		version: resp.Version, status: int(resp.Status), contentType: resp.ContentType,
+		requestID: req.RequestID, version: resp.Version, status: int(resp.Status), contentType: resp.ContentType,
 		failure: resp.FunctionError, node: resp.Node, execution: resp.Execution != "", name: resultName(resp),
 	}
 	if o.response.name != "" || resp.ContentType == frame.TypeFiles {

@@ -66,6 +66,9 @@ type Config struct {
 	Objects *bucket.Store
 	// Deleted reports whether a bucket, given by its stored name, is known to be deleted. By default, none is.
 	Deleted func(name string) bool
+	// Dropped learns that a call which Invoker has seen succeed has failed, because its response did not fit
+	// in the quota. It must not block. By default, it does nothing.
+	Dropped func(app, requestID, reason string)
 	// Room holds back forwarded events while their app is full. By default, none is.
 	Room events.Room
 	// Notify sends an event to one of an app's receivers. See [notify.Sender.Send].
@@ -102,7 +105,10 @@ func DefaultConfig() Config {
 	unlimited := func(context.Context, string, uint64) (func(), error) { return func() {}, nil }
 	never := func(string) bool { return false }
 	unheard := func(context.Context, ...*eventspb.Lease) error { return nil }
-	return Config{Vacate: unheard, Room: unlimited, Deleted: never, Slots: 16384, MaxBody: 6 << 20, Logger: zerolog.Nop(), Clock: clock.System{}}
+	return Config{
+		Vacate: unheard, Room: unlimited, Deleted: never, Dropped: func(_, _, _ string) {},
+		Slots: 16384, MaxBody: 6 << 20, Logger: zerolog.Nop(), Clock: clock.System{},
+	}
 }
 
 // Validate reports all invalid fields.
@@ -117,6 +123,7 @@ func (c *Config) Validate() error {
 	errs.Check(c.Vacate != nil, "Vacate: is required")
 	errs.Check(c.Room != nil, "Room: is required")
 	errs.Check(c.Deleted != nil, "Deleted: is required")
+	errs.Check(c.Dropped != nil, "Dropped: is required")
 	errs.Check(c.Rules != nil, "Rules: is required")
 	errs.Check(c.Exists != nil, "Exists: is required")
 	errs.Check(c.Source != nil, "Source: is required")

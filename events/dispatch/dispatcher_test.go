@@ -48,6 +48,7 @@ type fixture struct {
 	avoided []string          // guarded by mu; parallel to calls
 	sent    []*http.Request   // guarded by mu
 	blobs   map[string][]byte // guarded by mu
+	dropped []string          // guarded by mu
 
 	invoke   func(ctx context.Context, req *plugins.Call) (*plugins.Result, error)
 	response func(*http.Request) (*egress.Response, error)
@@ -153,6 +154,11 @@ func run(t *testing.T, test func(t *testing.T, b *fixture)) {
 		b.objects = bucket.New(buckettest.NewItems(), b.pieces, cfg.Clock)
 		cfg.Objects = b.objects
 		cfg.Deleted = func(name string) bool { return name == "bucket/default/gone" }
+		cfg.Dropped = func(app, requestID, reason string) {
+			b.mu.Lock()
+			defer b.mu.Unlock()
+			b.dropped = append(b.dropped, app+"/"+requestID+": "+reason)
+		}
 		cfg.Registerer = prometheus.NewRegistry()
 		cfg.Budget, cfg.Slots = budget.New(128<<20), testSlots
 		d, err := New(cfg)

@@ -64,3 +64,32 @@ func TestCallWhoseResponseIsDroppedFailsOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestDroppedResponseIsReportedForTheCallsRecord(t *testing.T) {
+	for name, respond := range map[string]func(*fixture){
+		"in memory": func(b *fixture) {
+			b.blobError = events.ErrQuota
+			b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
+				return &plugins.Result{Body: make([]byte, maxInlineResult+1)}, nil
+			}
+		},
+		"streamed": func(b *fixture) {
+			b.pieces.Fail(events.ErrQuota)
+			b.respond(1<<20, io.EOF)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(t *testing.T, b *fixture) {
+				respond(b)
+				b.call(t, "r1", nil)
+				synctest.Wait()
+				want := "default/r1: " + b.result(t, "r1").Reason
+				b.mu.Lock()
+				defer b.mu.Unlock()
+				if len(b.dropped) != 1 || b.dropped[0] != want {
+					t.Errorf("reported %q, want %q", b.dropped, want)
+				}
+			})
+		})
+	}
+}

@@ -285,6 +285,9 @@ func (b *batch) result(ctx context.Context, t *eventspb.Delivery, o *outcome, no
 			}
 		}
 	}
+	if res.Dropped && o.kind == succeeded {
+		b.d.cfg.Dropped(b.rule.App, o.response.requestID, res.Reason)
+	}
 	value, err := json.Marshal(res)
 	if err != nil {
 		return nil, fmt.Errorf("encode result: %w", err)

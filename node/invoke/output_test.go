@@ -57,3 +57,31 @@ func TestEventWhoseOutputIsAbandonedIsRecordedAsFailed(t *testing.T) {
 		}
 	}
 }
+
+func TestEventWhoseOutputIsDroppedIsRecordedAsFailed(t *testing.T) {
+	t.Parallel()
+	w := newFixture(t, nil)
+	w.load = capacity.Load{Instances: 1, Free: 1}
+	var failures []wire.Record
+	w.path.cfg.Notable = func(r wire.Record, failed bool) {
+		if failed {
+			failures = append(failures, r)
+		}
+	}
+	call := event()
+	resp, _, err := w.path.Deliver(t.Context(), call, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	resp.Release()
+	w.path.RecordFailure("another", call.RequestID, "a call with the same ID")
+	for range 2 { // once for each message of a batch
+		w.path.RecordFailure(call.App, call.RequestID, "no room")
+	}
+	if rec, _ := w.path.cfg.Records.Find(call.RequestID); rec.Outcome != "error" || rec.Error != "no room" {
+		t.Errorf("the record is %+v", rec)
+	}
+	if len(failures) != 1 || failures[0].Error != "no room" {
+		t.Errorf("the failed calls are %+v", failures)
+	}
+}

@@ -66,3 +66,27 @@ func (rs *Records) Latest(limit int, match func(*wire.Record) bool) (found []wir
 	}
 	return found
 }
+
+// fail changes the newest record with the given request id from a success into a failure, and returns it.
+// It reports false if that record is not a success of the app.
+func (rs *Records) fail(app, id, reason string) (wire.Record, bool) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	at, ok := rs.byID[id]
+	if !ok || rs.ring[at].App != app || rs.ring[at].Outcome != "ok" {
+		return wire.Record{}, false
+	}
+	rs.ring[at].Outcome = "error"
+	rs.ring[at].Error = reason
+	return rs.ring[at], true
+}
+
+// RecordFailure corrects the record of an event's call that has failed after its function succeeded, and
+// adds it to the failed calls. It does nothing if newer calls have evicted the record. The function's
+// counters stay as they are, because the function is not at fault.
+func (p *Path) RecordFailure(app, requestID, reason string) {
+	rec, changed := p.cfg.Records.fail(app, requestID, reason)
+	if changed && p.cfg.Notable != nil {
+		p.cfg.Notable(rec, true)
+	}
+}
