@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"deps.dev/util/semver"
-	"github.com/tidwall/gjson"
 
 	"github.com/covey-dev/covey/clouds/cloudflare/wrangler"
 	"github.com/covey-dev/covey/internal/archive"
@@ -209,8 +208,9 @@ func bundleWorker(ctx context.Context, dir string, c *wrangler.Config, opts buil
 		return nil, nil, fmt.Errorf("wrangler: %w\n%s", err, bytes.TrimSpace(regexp.MustCompile("\x1b\\[[0-9;]*m").ReplaceAll(said, nil)))
 	}
 	meta, _ := os.ReadFile(metafile) // there is none with no_bundle
-	for _, name := range gjson.GetBytes(meta, "inputs.@keys").Array() {
-		imports = append(imports, c.Path(name.Str))
+	imports, unknown := importsOf(c, meta)
+	for _, name := range unknown {
+		project.Sayf(opts.Output, "warning: the Worker imports %s by an alias, so Covey cannot tell whether it is current; import it by its path", name)
 	}
 	content, err := os.ReadFile(form)
 	return content, imports, err
