@@ -216,8 +216,10 @@ func (ws *webSocket) disconnect(ctx context.Context, status int, reason string) 
 	call := ws.newCall(r.ID, event)
 	call.Deadline = time.Time{}
 	if _, err := ws.s.Async.Accept(ctx, &dispatch.Submission{Call: call}); err != nil {
-		ws.s.Sockets.CountLost()
-		ws.s.Logger.Debug().Err(err).Str("function", call.Function).Msg("the event for a closed websocket is lost")
+		ws.s.Sockets.CountLost(func() {
+			ws.s.Logger.Warn().Err(err).Str("function", call.App+"/"+call.Function).
+				Msg("the event for a closed websocket is lost; covey_websocket_disconnects_lost_total counts all of them")
+		})
 	}
 }
 

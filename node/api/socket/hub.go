@@ -15,6 +15,7 @@ import (
 
 	"github.com/coder/websocket"
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/time/rate"
 
 	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/cluster/state"
@@ -62,6 +63,8 @@ type Hub struct {
 	cluster query.Cluster
 	command *query.Query[command, outcome]
 	lost    prometheus.Counter
+	// reports limits the log lines about lost events, because many clients may leave at once.
+	reports rate.Sometimes
 	// perAddress limits the bytes that one stranger's connections to one app take. 0 means no limit.
 	perAddress int64
 	serving    sync.WaitGroup // counts the connections until they are released
@@ -99,6 +102,7 @@ type outcome struct {
 func NewHub(cluster query.Cluster, memory int64, reg prometheus.Registerer) (*Hub, error) {
 	// The strangers of one app get about a fifth of the memory, so one address gets about a third of that.
 	h := &Hub{cluster: cluster, perAddress: memory / 16, connections: map[ID]*Connection{}, addresses: map[address]int64{}}
+	h.reports.Interval = time.Minute
 	h.abandoned, h.abandon = context.WithCancel(context.Background())
 	h.command = query.New(cluster, "WebSocket", query.Member, writeTimeout+query.Timeout, h.execute)
 	h.lost = prometheus.NewCounter(prometheus.CounterOpts{
@@ -171,8 +175,11 @@ func (h *Hub) CallContext(request context.Context) (context.Context, context.Can
 	}
 }
 
-// CountLost records that a function will not learn of a connection's end.
-func (h *Hub) CountLost() { h.lost.Inc() }
+// CountLost records that a function will not learn of a connection's end. It calls report at most once a minute.
+func (h *Hub) CountLost(report func()) {
+	h.lost.Inc()
+	h.reports.Do(report)
+}
 
 // Stop begins to close all connections, and admits no more.
 func (h *Hub) Stop() {
