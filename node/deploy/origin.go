@@ -62,6 +62,28 @@ func originIn(r *clusterpb.Release, function string) *clusterpb.Origin {
 	return own
 }
 
+// warnOfRename warns if the first deploy of a single function repeats the schedule of another one that may come from
+// the same folder. After a rename both would run. A route or a queue has only one owner, but a schedule conflicts with nothing.
+func (p *planner) warnOfRename(spec *wire.AppSpec, wanted []*clusterpb.Trigger) {
+	if originIn(p.last, spec.Only) != nil {
+		return
+	}
+	for _, old := range p.Before.Triggers(p.app) {
+		from := p.last.GetOrigins()[old.GetFunction()]
+		if from == nil || old.GetSchedule() == nil || old.GetPaused() {
+			continue
+		}
+		sameFolder := completeProject(from.GetProject(), spec.Project) == completeProject(spec.Project, from.GetProject())
+		repeats := func(t *clusterpb.Trigger) bool {
+			return !t.GetPaused() && t.GetSchedule().GetExpression() == old.GetSchedule().GetExpression()
+		}
+		if sameFolder && slices.ContainsFunc(wanted, repeats) {
+			p.warn("function %s also runs on the schedule %s; if %s replaces it, run `covey function delete %s/%[1]s --triggers`, or both will run",
+				old.GetFunction(), old.GetSchedule().GetExpression(), spec.Only, p.app)
+		}
+	}
+}
+
 // completeProject takes the unknown parts of a project, which is REPOSITORY[:FOLDER], from another.
 func completeProject(project, other string) string {
 	repository, folder, _ := strings.Cut(project, ":")

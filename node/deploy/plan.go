@@ -120,6 +120,8 @@ func PlanRelease(s Situation, spec *wire.AppSpec) (*Plan, error) {
 	p.deployTriggers(spec, triggers)
 	if spec.Only == "" {
 		p.removeRest(spec, used)
+	} else {
+		p.warnOfRename(spec, triggers)
 	}
 	// If the last release does not declare the job, its first run may have failed, so it runs even if nothing else changes.
 	undeclared := !slices.Contains(p.last.GetDeclared(), spec.Migration)
