@@ -87,7 +87,7 @@ func (c Config) Validate() error {
 		}
 	}
 	if strings.ContainsAny(c.Token, "\r\n") {
-		errs = append(errs, errors.New("Token: contains a line break; if it comes from a file, trim it"))
+		errs = append(errs, errors.New("the Token contains a line break; if it comes from a file, trim it"))
 	}
 	if c.MaxAttempts < 1 {
 		errs = append(errs, errors.New("MaxAttempts: must be positive"))
