@@ -215,6 +215,7 @@ func (s *shop) fillEvents() {
 	id, err := s.InvokeAsync(ctx, &client.Call{App: app, Function: "greet", RequestID: "async-1", Body: []byte("later")}, client.AsyncOptions{})
 	must(t, err)
 	must(t, errOf(s.WaitInvocation(ctx, app, id)))
+	must(t, errOf(s.Submit(ctx, &client.Call{App: app, Function: "greet", RequestID: "delayed"}, client.AsyncOptions{Delay: 72 * time.Hour})))
 	must(t, errOf(s.Submit(ctx, &client.Call{App: app, Function: "order", Execution: "order-1", Body: []byte("{}")}, client.AsyncOptions{})))
 	s.awaitExecution("waits for its timer and its callback", func(x *wire.ExecutionDetail) bool {
 		return len(x.Waiting) == 2 && x.Invocation == ""
@@ -225,7 +226,7 @@ func (s *shop) fillEvents() {
 func (s *shop) fillBatch() {
 	t, ctx := s.t, s.t.Context()
 	must(t, errOf(s.CreateJoinToken(ctx, wire.JoinTokenRequest{Ephemeral: true, TTLMS: 30 * 24 * 3_600_000})))
-	spec := s.script("#!/bin/sh\necho \"$(cat one two) $(wc -c)\"\n", wire.FunctionSpec{})
+	spec := s.script("#!/bin/sh\necho \"$(cat one two) $(wc -c)\"\n", wire.FunctionSpec{Rate: 20.5})
 	for _, name := range []string{"one", "two"} {
 		var part bytes.Buffer
 		must(t, archive.PackFile(&part, name, strings.NewReader(name), false))
