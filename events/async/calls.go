@@ -51,6 +51,8 @@ type Config struct {
 	Storage func(app string) (used, quota uint64)
 	// Objects holds large payloads and results. With Fits and MaxBody, it is needed only for those.
 	Objects *bucket.Store
+	// Holds reports whether this node has a blob on its disk. It is needed only for large results.
+	Holds func(digest string) bool
 	// Fits returns an error unless an app's quota has room for a payload.
 	Fits func(ctx context.Context, app string, bytes uint64) error
 	// MaxBody is the largest payload in memory, in bytes.
@@ -179,6 +181,9 @@ func (c *Calls) checkFunction(ctx context.Context, call *dispatch.Submission) er
 	}
 	return dispatch.Unresolved(state.FunctionKey{App: state.AppName(call.App), Name: state.FunctionName(call.Function)}, err)
 }
+
+// Relays reports whether this node would have to read a whole response from another.
+func (c *Calls) Relays(r *dispatch.Result) bool { return r.Blob != "" && !c.cfg.Holds(r.Blob) }
 
 // OpenResponse opens the function's response body. The caller must close it.
 func (c *Calls) OpenResponse(ctx context.Context, app string, r *dispatch.Result) (io.ReadCloser, error) {

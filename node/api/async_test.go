@@ -70,6 +70,8 @@ func (f *fakeCalls) Lookup(ctx context.Context, app string, ids []string, _ bool
 
 func (*fakeCalls) MaxPayload(*state.Version) int64 { return 0 }
 
+func (f *fakeCalls) Relays(r *dispatch.Result) bool { return string(r.Body) == "elsewhere" }
+
 func (f *fakeCalls) OpenResponse(_ context.Context, _ string, r *dispatch.Result) (io.ReadCloser, error) {
 	return io.NopCloser(bytes.NewReader(r.Body)), nil
 }
@@ -175,6 +177,22 @@ func TestCallsThatCannotBeStoredAreRefusedAtOnce(t *testing.T) {
 			if w := do(s, "POST", path, n.invoker, "x", "X-Amz-Invocation-Type", header, wire.HeaderAsync, "true"); w.Code != c.status {
 				t.Errorf("%s after %v: status %d, want %d", path, c.refuse, w.Code, c.status)
 			}
+		}
+	}
+}
+
+func TestNodeRelaysAResultUnlessOnlyALocalOneIsWanted(t *testing.T) {
+	t.Parallel()
+	n := newFakeNode(t)
+	s := newServer(t, n)
+	for id, want := range map[string]int{"here": http.StatusOK, "elsewhere": http.StatusConflict} {
+		do(s, "POST", "/v1/functions/echo/invocations?async=true", n.invoker, id, wire.HeaderRequestID, id)
+		path := "/v1/apps/default/invocations/" + id + "/result"
+		if w := do(s, "GET", path, n.invoker, "", wire.HeaderOnlyLocal, "true"); w.Code != want {
+			t.Errorf("only a local result, %s: status %d", id, w.Code)
+		}
+		if w := do(s, "GET", path, n.invoker, ""); w.Body.String() != id {
+			t.Errorf("any result, %s: %d %s", id, w.Code, w.Body)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -164,7 +165,7 @@ func (r *mapRun) fetch(ctx context.Context, c *mapCall, inMemory bool) (response
 	err = r.persist(ctx, func() error {
 		if inMemory {
 			var body bytes.Buffer
-			sum, err := r.copyResponse(ctx, c.id, &body)
+			sum, err := r.copyResponse(ctx, c, &body)
 			response = MapResult{Body: body.Bytes(), SHA256: sum}
 			return err
 		}
@@ -177,7 +178,7 @@ func (r *mapRun) fetch(ctx context.Context, c *mapCall, inMemory bool) (response
 		if err != nil {
 			return err
 		}
-		sum, err := r.copyResponse(ctx, c.id, file)
+		sum, err := r.copyResponse(ctx, c, file)
 		if closed := file.Close(); err != nil || closed != nil {
 			_ = os.Remove(path) // the other error says more
 			return cmp.Or(err, closed)
@@ -188,12 +189,24 @@ func (r *mapRun) fetch(ctx context.Context, c *mapCall, inMemory bool) (response
 	return response, err
 }
 
-func (r *mapRun) copyResponse(ctx context.Context, id string, to io.Writer) (sum [sha256.Size]byte, _ error) {
-	t := newTransfer(ctx, r.downloadsOver, &r.received)
-	t.watch()
-	hash := sha256.New()
-	local, remote := t.end(r.client.InvocationResult(t.ctx, r.Call.App, id, transferWriter{io.MultiWriter(to, hash), t}))
-	return [sha256.Size]byte(hash.Sum(nil)), cmp.Or(local, remote)
+// copyResponse prefers a node that has a large response. Any other would relay it, and so load two more links.
+func (r *mapRun) copyResponse(ctx context.Context, c *mapCall, to io.Writer) (sum [sha256.Size]byte, _ error) {
+	var lacking []*endpoint
+	for {
+		t := newTransfer(ctx, r.downloadsOver, &r.received, lacking)
+		t.watch()
+		header := http.Header{}
+		choosy := c.status.Bytes >= largeTransfer && t.via != nil && !slices.Contains(lacking, t.via)
+		if choosy {
+			header.Set(wire.HeaderOnlyLocal, "true")
+		}
+		hash := sha256.New()
+		local, remote := t.end(r.client.copyResult(t.ctx, r.Call.App, c.id, header, transferWriter{io.MultiWriter(to, hash), t}))
+		if !choosy || !refusedWith(remote, wire.CodeConflict) {
+			return [sha256.Size]byte(hash.Sum(nil)), cmp.Or(local, remote)
+		}
+		lacking = append(lacking, t.via)
+	}
 }
 
 // discard releases a call whose outcome the run no longer needs, unless the caller saves nothing.

@@ -260,7 +260,7 @@ func (r *mapRun) upload(ctx context.Context, c *mapCall, key string, alone bool)
 	call.Size = c.input.bytes()
 	var unreadable error
 	inDoubt, err := r.persistSubmission(ctx, func(ctx context.Context) error {
-		t := newTransfer(ctx, r.uploadsOver, &r.sent)
+		t := newTransfer(ctx, r.uploadsOver, &r.sent, nil)
 		if r.client.cfg.ResponseTimeout == 0 { // which would watch it better
 			t.watch()
 		}

@@ -22,16 +22,21 @@ type transfer struct {
 	stalled *time.Timer // may be nil
 	count   *atomic.Int64
 	bytes   atomic.Int64
-	routed  func(bytes int64)
+	// via is the node that it tries first, or nil if that is the client's choice.
+	via    *endpoint
+	routed func(bytes int64)
 }
 
 // localError is a failure to read an input or to write a response.
 type localError struct{ error }
 
-// newTransfer begins a transfer, which must use the transfer's ctx and call end.
-func newTransfer(ctx context.Context, over *spread, count *atomic.Int64) *transfer {
+// newTransfer begins a transfer, which must use the transfer's ctx and call end. avoid is as for [bestPath].
+func newTransfer(ctx context.Context, over *spread, count *atomic.Int64, avoid []*endpoint) *transfer {
 	t := &transfer{count: count}
-	ctx, t.routed = over.route(ctx)
+	t.via, t.routed = over.route(avoid)
+	if t.via != nil {
+		ctx = context.WithValue(ctx, routeKey{}, t.via)
+	}
 	t.ctx, t.cancel = context.WithCancelCause(ctx)
 	return t
 }

@@ -11,16 +11,18 @@ import (
 const (
 	// probeWait is how long a map's first transfers wait to learn which nodes they can reach. probeTimeout is when it stops asking.
 	probeWait, probeTimeout = 300 * time.Millisecond, 10 * time.Second
-	// probes is how often it asks each. The first time includes connecting.
-	probes = 4
+	// probes is how often it asks each at first. The first time includes connecting. laterProbes follow, one in each
+	// probeEvery, because a node whose link was full meanwhile would pass for a far one.
+	probes, laterProbes = 4, 30
 	// maxSpread limits the nodes that it asks. The voters come first.
 	maxSpread = 8
 	// A node is at another site if it needs twice as long as the nearest, and siteMargin more. Its bytes would cross another line.
 	siteMargin = 10 * time.Millisecond
 	// largeTransfer is the size from which a transfer's time shows its link, and not the node's other work.
 	largeTransfer = 1 << 20
-	// A node gets no transfers for shunFor, if even its best has been slowFactor times slower than another's.
-	slowFactor, shunFor = 4, time.Minute
+	// A node gets no transfers for shunFor, if even the best of minSamples has been slowFactor times slower than another's.
+	// A single one may only have shared the node's link with copies of blobs.
+	slowFactor, minSamples, shunFor = 4, 2, time.Minute
 )
 
 // spread chooses the nodes for a map's transfers among the near ones that answer, so that no one node's link carries everything.
@@ -41,11 +43,13 @@ type path struct {
 	roundTrip time.Duration
 	// transfers counts those in progress, and begun all.
 	transfers, begun int
-	// rate is the most bytes per second that its transfers have reached together, or 0. The last ended at measured.
+	// rate is the most bytes per second that its transfers have reached together, or 0. The last of its samples ended at measured.
 	rate     float64
+	samples  int
 	measured time.Time
 }
 
+// routeKey is the key of a context's *endpoint, which its requests try first.
 type routeKey struct{}
 
 // newSpread asks no node before the first transfer. The caller must close the result.
@@ -58,8 +62,7 @@ func newSpread(c *Client) *spread {
 		answered := make(chan struct{}, len(endpoints)) // no probe blocks
 		for _, e := range endpoints {
 			s.probing.Go(func() {
-				s.measure(ctx, &path{endpoint: e, roundTrip: probeTimeout})
-				answered <- struct{}{}
+				s.measure(ctx, &path{endpoint: e, roundTrip: probeTimeout}, sync.OnceFunc(func() { answered <- struct{}{} }))
 			})
 		}
 		waiting, cancel := context.WithTimeout(ctx, probeWait)
@@ -74,8 +77,14 @@ func newSpread(c *Client) *spread {
 	return s
 }
 
-func (s *spread) measure(ctx context.Context, p *path) {
-	for i := range probes {
+// measure adds a path, and finds its shortest round trip. It calls known once the first probes have ended.
+func (s *spread) measure(ctx context.Context, p *path, known func()) {
+	defer known()
+	for i := range probes + laterProbes {
+		if i >= probes {
+			known()
+			sleep(ctx, probeEvery) // the probe fails if ctx has ended
+		}
 		began := time.Now()
 		if !p.answers(ctx, "/livez", probeTimeout) {
 			return
@@ -95,8 +104,8 @@ func (s *spread) close() {
 	s.probing.Wait()
 }
 
-// route returns a context whose requests try the best node first. done takes the bytes that have moved.
-func (s *spread) route(ctx context.Context) (_ context.Context, done func(bytes int64)) {
+// route returns the node of [bestPath], or nil. done takes the bytes that have moved.
+func (s *spread) route(avoid []*endpoint) (_ *endpoint, done func(bytes int64)) {
 	if len(s.client.endpoints()) > 1 {
 		s.probe()
 	}
@@ -108,27 +117,29 @@ func (s *spread) route(ctx context.Context) (_ context.Context, done func(bytes 
 			s.client.check(p.endpoint)
 		}
 	}
-	p := bestPath(s.paths, began)
+	p := bestPath(s.paths, avoid, began)
 	if p == nil {
-		return ctx, func(int64) {}
+		return nil, func(int64) {}
 	}
 	p.transfers++
 	p.begun++
 	sharing := p.transfers
-	return context.WithValue(ctx, routeKey{}, p.endpoint), func(bytes int64) {
+	return p.endpoint, func(bytes int64) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if bytes >= largeTransfer {
 			p.measured = time.Now()
-			p.rate = max(p.rate, float64(bytes)*float64(max(sharing, p.transfers))/p.measured.Sub(began).Seconds())
+			p.samples++
+			together := float64(sharing+p.transfers) / 2 // on average
+			p.rate = max(p.rate, float64(bytes)*together/p.measured.Sub(began).Seconds())
 		}
 		p.transfers--
 	}
 }
 
-// bestPath returns the least busy of the paths that are neither far nor slow. It returns nil if there is none,
-// or if a node is on this machine. That one has the same link, and may have the data.
-func bestPath(paths []*path, now time.Time) (best *path) {
+// bestPath returns the least busy of the paths that are neither far nor slow, and one in avoid only if all are. It returns
+// nil if there is none, or if a node is on this machine. That one has the same link, and may have the data.
+func bestPath(paths []*path, avoid []*endpoint, now time.Time) (best *path) {
 	paths = slices.DeleteFunc(slices.Clone(paths), func(p *path) bool { return p.skipped() })
 	nearest := probeTimeout
 	for _, p := range paths {
@@ -142,10 +153,13 @@ func bestPath(paths []*path, now time.Time) (best *path) {
 	for _, p := range paths {
 		quickest = max(quickest, p.rate)
 	}
+	paths = slices.DeleteFunc(paths, func(p *path) bool {
+		return p.samples >= minSamples && slowFactor*p.rate < quickest && now.Sub(p.measured) < shunFor
+	})
+	if others := slices.DeleteFunc(slices.Clone(paths), func(p *path) bool { return slices.Contains(avoid, p.endpoint) }); len(others) > 0 {
+		paths = others
+	}
 	for _, p := range paths {
-		if slowFactor*p.rate < quickest && now.Sub(p.measured) < shunFor {
-			continue
-		}
 		if best == nil || cmp.Or(p.transfers-best.transfers, p.begun-best.begun) < 0 {
 			best = p
 		}

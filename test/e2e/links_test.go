@@ -159,11 +159,15 @@ func TestIntegrationMapSpreadsOverTheServers(t *testing.T) {
 	l := newLab(t, 6)
 	link := lab.Link{Up: 100}
 	laptop := l.Host("laptop", link, nil)
-	l.Servers(3, link, nil)
+	servers := l.Servers(3, link, nil)
 	l.Rented(3, link, nil)
 	l.Program("task", "cat; echo", lab.OnRented)
 	const count, size = 30, 4 * mib
 	_, traffic := mapOnce(t, l, laptop, count, l.RandomFiles(count, size), "--out-dir", t.TempDir())
+	// Each input and each result goes to a second server, and to its reader. Relaying a third of the results would make it 4.55 with headers.
+	if sent := float64(traffic[servers[0]].Up+traffic[servers[1]].Up+traffic[servers[2]].Up) / (count * size); sent > 4.45 {
+		t.Errorf("the servers sent %.2f times the inputs", sent)
+	}
 	for h, bytes := range traffic {
 		limit := 2.0
 		if h == laptop {

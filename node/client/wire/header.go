@@ -43,6 +43,9 @@ const (
 	// HeaderWatched, set to "true", says that someone waits for an asynchronous call. Its retries then
 	// begin within two seconds, unless the function has a backoff of its own. It may run for 15 minutes, unless the function has a timeout.
 	HeaderWatched = "X-Covey-Watched"
+	// HeaderOnlyLocal, set to "true", asks a node to refuse the download of a result with 409 if it would have to
+	// read that from another node. A result of several pieces has no one holder, and is never refused.
+	HeaderOnlyLocal = "X-Covey-Only-Local"
 	// HeaderInputName is the [Submission.Name] of an asynchronous call, escaped as in a URL's query.
 	HeaderInputName = "X-Covey-Input-Name"
 	// HeaderOutput names the object in which an asynchronous call stores its response, as BUCKET:KEY with
