@@ -2,6 +2,7 @@ package client
 
 import (
 	"net/http"
+	"runtime"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -58,7 +59,7 @@ func (delay delayedNodes) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 func TestNodeWhoseLinkWasFullIsNotFarForGood(t *testing.T) {
-	t.Parallel()
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // see testenv.FakeTime
 	synctest.Test(t, func(t *testing.T) {
 		emptied := time.Now().Add(3 * time.Second)
 		c, err := New(Config{Addresses: []string{"idle:1", "busy:1"}, Transport: delayedNodes(func(host string) time.Duration {
