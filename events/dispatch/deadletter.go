@@ -9,6 +9,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
 )
 
 // maxErrorMessage is the length of the attribute ErrorMessage in bytes, as on Lambda.
@@ -26,7 +27,7 @@ func (b *batch) moveDeadLetter(ctx context.Context, c *settlement, t *eventspb.D
 		return nil // a queue's consumers could not get the payload
 	}
 	err := b.d.loadBody(ctx, from)
-	if errors.Is(err, blob.ErrLost) || hasLargeMetadata(from) {
+	if errors.Is(err, blob.ErrLost) || errors.Is(err, frame.ErrTooLarge) || hasLargeMetadata(from) {
 		return nil
 	}
 	if err != nil {

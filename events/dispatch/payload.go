@@ -19,6 +19,10 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
+// maxStoredBodies limits a payload in memory, in multiples of MaxBody. A destination record holds both a request and
+// its response, and JSON may take six bytes for each of theirs.
+const maxStoredBodies = 16
+
 // errNoTurn means that the node has enough payloads, so that a message should go back before any of its bytes move.
 var errNoTurn = errors.New("the node has fetched enough payloads")
 
@@ -47,7 +51,6 @@ func (b *batch) load(ctx context.Context, t *events.Task) error {
 	if err != nil {
 		return err
 	}
-	// A destination record may exceed MaxBody, because it holds both a request and its response.
 	fits := data.GetBytes() <= b.d.cfg.MaxBody || !byReference(m)
 	if !fits && (b.rule.Check != nil || b.rule.Filter != nil || b.rule.Durable) {
 		return &unusableError{fmt.Sprintf("the payload has %d bytes, but a function that is durable or has a schema takes at most %d", data.GetBytes(), b.d.cfg.MaxBody)}
@@ -128,7 +131,7 @@ func (b *batch) endFetch() {
 func (b *batch) findPayload(ctx context.Context, m *eventspb.Message) (*eventspb.Object, error) {
 	name := m.GetInput()
 	if name == nil {
-		return storedData(m), nil
+		return storedData(m)
 	}
 	if err := b.checkBucket("input", name); err != nil {
 		return nil, err
@@ -142,22 +145,43 @@ func (b *batch) findPayload(ctx context.Context, m *eventspb.Message) (*eventspb
 	case name.GetEtag() != "" && name.GetEtag() != o.GetEtag():
 		return nil, &unusableError{fmt.Sprintf("its input, %q in bucket %s, has changed: its ETag is now %s", name.GetKey(), name.GetBucket(), o.GetEtag())}
 	}
+	if err := checkPieces(o.Object); err != nil {
+		return nil, err
+	}
 	b.onEnd = append(b.onEnd, b.d.cfg.Objects.Pin(b.rule.App, o.Object))
 	return o.Object, nil
 }
 
 // storedData returns the data of a message whose payload is in a blob, or in pieces.
-func storedData(m *eventspb.Message) *eventspb.Object {
+func storedData(m *eventspb.Message) (*eventspb.Object, error) {
 	data := &eventspb.Object{Bytes: m.GetBlobBytes(), Pieces: m.GetPieces()}
 	if m.GetBlob() != "" {
 		digest, _ := hex.DecodeString(m.GetBlob()) // the store has checked it
 		data.Pieces = []*eventspb.Piece{{Digest: digest, Bytes: m.GetBlobBytes()}}
 	}
-	return data
+	return data, checkPieces(data)
 }
 
-// read returns data that fits in memory.
+// checkPieces returns blob.ErrLost unless data has digests, and sizes that add up. Any node may have written it.
+func checkPieces(data *eventspb.Object) error {
+	left := data.GetBytes() - int64(len(data.GetBody()))
+	for _, piece := range data.GetPieces() {
+		if len(piece.GetDigest()) != sha256.Size || piece.GetBytes() < 0 || piece.GetBytes() > left {
+			return fmt.Errorf("%w: the event's payload has an invalid piece", blob.ErrLost)
+		}
+		left -= piece.GetBytes()
+	}
+	if left != 0 {
+		return fmt.Errorf("%w: the event's payload does not have its %d bytes", blob.ErrLost, data.GetBytes())
+	}
+	return nil
+}
+
+// read returns data that has passed checkPieces, or frame.ErrTooLarge if that does not fit in memory.
 func (d *Dispatcher) read(ctx context.Context, data *eventspb.Object) ([]byte, error) {
+	if limit := maxStoredBodies * d.cfg.MaxBody; data.GetBytes() > limit {
+		return nil, fmt.Errorf("%w: the event's payload has %d bytes, and the limit is %d", frame.ErrTooLarge, data.GetBytes(), limit)
+	}
 	if err := budget.From(ctx).Take(2 * data.GetBytes()); err != nil { // the call holds an encoded copy
 		return nil, err
 	}
@@ -181,9 +205,14 @@ func (d *Dispatcher) read(ctx context.Context, data *eventspb.Object) ([]byte, e
 }
 
 // loadBody fetches a message's payload if that is in a blob.
-func (d *Dispatcher) loadBody(ctx context.Context, m *eventspb.Message) (err error) {
-	if isStored(m) {
-		m.Body, err = d.read(ctx, storedData(m))
+func (d *Dispatcher) loadBody(ctx context.Context, m *eventspb.Message) error {
+	if !isStored(m) {
+		return nil
 	}
+	data, err := storedData(m)
+	if err != nil {
+		return err
+	}
+	m.Body, err = d.read(ctx, data)
 	return err
 }

@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"strings"
 	"testing"
 	"testing/iotest"
@@ -197,6 +199,30 @@ func TestUnusableObjectFailsItsCallOnce(t *testing.T) {
 				synctest.Wait()
 				if r := b.result(t, "r1"); r.Status != StatusFailed || !strings.Contains(r.Reason, reason) || b.invoked() > 0 {
 					t.Errorf("after %d calls, the result is %+v", b.invoked(), r)
+				}
+			})
+		})
+	}
+}
+
+func TestForgedSizesOnlyMakeADeadLetter(t *testing.T) {
+	digest := make([]byte, sha256.Size)
+	for name, m := range map[string]*eventspb.Message{
+		"negative":       {Blob: hex.EncodeToString(digest), BlobBytes: -1000},
+		"huge":           {Blob: hex.EncodeToString(digest), BlobBytes: math.MaxInt64},
+		"understated":    {Pieces: []*eventspb.Piece{{Digest: digest, Bytes: 1 << 30}}, BlobBytes: 1},
+		"negative piece": {Pieces: []*eventspb.Piece{{Digest: digest, Bytes: -1}, {Digest: digest, Bytes: 1<<30 + 1}}, BlobBytes: 1 << 30},
+		"short digest":   {Pieces: []*eventspb.Piece{{Digest: digest[:1], Bytes: 1 << 30}}, BlobBytes: 1 << 30},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(t *testing.T, b *fixture) {
+				b.rule.DeadLetter = &Destination{Kind: ToQueue, Name: "dead"}
+				m.Id = "r1"
+				m.TimeUnixMs = time.Now().UnixMilli()
+				b.accept(t, m)
+				synctest.Wait()
+				if left := b.left(asyncF); b.invoked() > 0 || len(left) != 1 || left[0].GetState() != eventspb.State_STATE_DEAD {
+					t.Errorf("after %d calls, the queue has %v", b.invoked(), left)
 				}
 			})
 		})

@@ -103,13 +103,14 @@ func TestRecordsKeepTheOrderOfAnOrderedQueue(t *testing.T) {
 func TestLargePayloadsUseTheBlobStore(t *testing.T) {
 	run(t, func(t *testing.T, b *fixture) {
 		large := strings.Repeat("x", events.MaxInlineBody+1)
-		b.blobs["0f"] = []byte(large)
+		digest := strings.Repeat("0f", 32)
+		b.blobs[digest] = []byte(large)
 		b.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
 			return &plugins.Result{Body: req.Body}, nil
 		}
 		b.rule.OnSuccess = &Destination{Kind: ToQueue, Name: "done"}
 		call := (&Submission{Call: plugins.Call{Invoke: frame.Invoke{RequestID: "r1", App: "default", Function: "f"}}}).Message(time.Now())
-		call.Blob, call.BlobBytes = "0f", int64(len(large))
+		call.Blob, call.BlobBytes = digest, int64(len(large))
 		b.accept(t, call)
 		synctest.Wait()
 		r := b.result(t, "r1")
@@ -187,13 +188,14 @@ func TestRecordForAStreamWaitsForRoom(t *testing.T) {
 func TestRecordLargerThanACallArrivesWhole(t *testing.T) {
 	run(t, func(t *testing.T, b *fixture) {
 		large := `"` + strings.Repeat("x", int(b.d.cfg.MaxBody)*2/3) + `"`
-		b.blobs["0f"] = []byte(large)
+		digest := strings.Repeat("0f", 32)
+		b.blobs[digest] = []byte(large)
 		b.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
 			return &plugins.Result{Body: req.Body}, nil
 		}
 		b.rule.OnSuccess = &Destination{Kind: ToURL, Name: "https://example.com/done"}
 		call := (&Submission{Call: plugins.Call{Invoke: frame.Invoke{RequestID: "r1", App: "default", Function: "f"}}}).Message(time.Now())
-		call.Blob = "0f"
+		call.Blob = digest
 		call.BlobBytes = int64(len(large))
 		b.accept(t, call)
 		time.Sleep(time.Minute)

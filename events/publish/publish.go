@@ -16,6 +16,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
@@ -230,6 +231,9 @@ func (p *Publisher) Payload(ctx context.Context, m *eventspb.Message, limit int6
 	}
 	if m.GetBlobBytes() > limit || len(m.GetPieces()) > 0 {
 		return nil, fmt.Errorf("the payload is %w", errdefs.ErrTooLarge)
+	}
+	if m.GetBlobBytes() < 0 { // any node may have written the message
+		return nil, fmt.Errorf("%w: the event's payload has a negative size", blob.ErrLost)
 	}
 	if err := budget.From(ctx).Take(m.GetBlobBytes()); err != nil {
 		return nil, err
