@@ -397,7 +397,7 @@ func (b *batch) invoke(ctx context.Context, req *plugins.Call, indexes []int) ou
 			}
 			o.kind = failed
 		}
-		if o.failedWith(plugins.TypeMemoryPressure) && kills < pressureRetries {
+		if o.failedWith(plugins.TypeMemoryPressure) && attempts > 1 && kills < pressureRetries {
 			kills++
 			if !b.d.sleep(batchCtx, pressure.delay(kills)) {
 				return outcome{kind: notStarted, reason: o.reason, node: o.node}

@@ -126,6 +126,21 @@ func TestKillsForMemoryUseUpNoAttempt(t *testing.T) {
 	}
 }
 
+func TestKillForMemoryDoesNotRepeatACallWithOneAttempt(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
+		b.rule.Retry.Attempts = 1
+		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
+			return &plugins.Result{FunctionError: &plugins.FunctionError{Type: plugins.TypeMemoryPressure}}, nil
+		}
+		b.call(t, "r", nil)
+		time.Sleep(time.Hour)
+		synctest.Wait()
+		if r := b.result(t, "r"); r.Status != StatusFailed || b.invoked() != 1 {
+			t.Errorf("result %+v after %d calls, want a failure after one", r, b.invoked())
+		}
+	})
+}
+
 func TestNodeHoldsOnlyWhatItCanStartSoon(t *testing.T) {
 	for _, job := range []bool{false, true} {
 		t.Run(fmt.Sprint("job ", job), func(t *testing.T) {
