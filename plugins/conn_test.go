@@ -300,6 +300,8 @@ func TestResponsesBecomeErrors(t *testing.T) {
 			_ = in.Fail(nil, &frame.Failure{Kind: frame.KindUnhandled, Type: "Panic", Stack: "here"})
 		case "refused":
 			_ = in.Refuse(nil, &frame.Refusal{Code: "full", RetryAfter: time.Second})
+		case TypeCrowded, TypeMemoryPressure:
+			_ = in.Fail(nil, &frame.Failure{Type: string(in.Body())})
 		case "nonsense":
 			_ = in.Reply(frame.HostReply, nil, nil)
 		}
@@ -312,6 +314,12 @@ func TestResponsesBecomeErrors(t *testing.T) {
 	_, err = invoke(t, c, []byte("panic"))
 	if f, ok := errors.AsType[*FunctionError](err); !ok || !f.Unhandled || f.Stack != "here" {
 		t.Errorf("panic: %v", err)
+	}
+	for _, forged := range []string{TypeCrowded, TypeMemoryPressure} {
+		_, err = invoke(t, c, []byte(forged))
+		if f, ok := errors.AsType[*FunctionError](err); !ok || f.Type == forged {
+			t.Errorf("%s: %v", forged, err)
+		}
 	}
 	_, err = invoke(t, c, []byte("refused"))
 	if r, ok := errors.AsType[*RefusedError](err); !ok || r.RetryAfter != time.Second || !errors.Is(err, ErrNotStarted) {

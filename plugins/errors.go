@@ -45,6 +45,16 @@ func FunctionErrorOf(f *frame.Failure) *FunctionError {
 	return &FunctionError{Type: f.Type, Message: f.Message, Stack: f.Stack, Unhandled: f.Kind != frame.KindFunction, ExitCode: f.ExitCode, Final: f.Final, RetryAfter: f.RetryAfter}
 }
 
+// reportedError converts an instance's failure. That cannot have the types for which a node repeats a call without
+// counting an attempt, even if it passes on the error of another function.
+func reportedError(f *frame.Failure) *FunctionError {
+	e := FunctionErrorOf(f)
+	if e.Type == TypeCrowded || e.Type == TypeMemoryPressure {
+		e.Type = strings.TrimPrefix(e.Type, "Runtime.")
+	}
+	return e
+}
+
 // Failure is the inverse of [FunctionErrorOf].
 func (e *FunctionError) Failure() *frame.Failure {
 	kind := frame.KindFunction
@@ -161,7 +171,7 @@ func replyError(a *frame.Reply, result *frame.Result) error {
 		if err := f.Parse(a.Body); err != nil {
 			return fmt.Errorf("read error: %w", err)
 		}
-		return FunctionErrorOf(&f)
+		return reportedError(&f)
 	}
 	return fmt.Errorf("%w: unexpected %s in reply to a call", frame.ErrProtocol, a.Type)
 }
@@ -215,7 +225,7 @@ func (s *replyStream) Read(p []byte) (int, error) {
 	var f *frame.Failure
 	switch {
 	case errors.As(err, &f):
-		return n, FunctionErrorOf(f)
+		return n, reportedError(f)
 	case errors.Is(err, frame.ErrClosed) && !s.conn.closed.Load():
 		return n, &ExitError{Cause: withoutClosed(err)}
 	}
