@@ -25,6 +25,8 @@ const (
 	listPage = 30_000
 	// probeTimeout is how long a census waits for a node to respond at all, if its link is not full.
 	probeTimeout = 3 * time.Second
+	// inventoryTimeout is how long one node can hold up a census, and with it all repair. A million digests take that long at 0.5 Mbit/s.
+	inventoryTimeout = 10 * time.Minute
 	// cheapCensus is the number of blobs up to which every caller gets a new census.
 	cheapCensus = 10_000
 	// remoteCensusAge is how long a large census lasts that found everything in the remote store, whose
@@ -304,6 +306,8 @@ func (s *Store) inventories(ctx context.Context, r roster, named []Digest) map[s
 			continue
 		}
 		lists.Go(func() error {
+			ctx, cancel := context.WithTimeout(ctx, inventoryTimeout)
+			defer cancel()
 			has := make([]bool, len(named))
 			for shard := 0; shard < shardCount && len(named) > 0; {
 				inv, err := s.list(ctx, node, shard)

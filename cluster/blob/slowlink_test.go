@@ -37,9 +37,10 @@ func TestCensusTellsASlowNodeFromASilentOne(t *testing.T) {
 		roundTrip, page time.Duration
 		unreachable     int
 	}{
-		"long queue": {roundTrip: 4 * time.Second},
-		"slow page":  {page: 2 * time.Minute},
-		"silent":     {roundTrip: time.Hour, unreachable: 1},
+		"long queue":    {roundTrip: 4 * time.Second},
+		"slow page":     {page: 2 * time.Minute},
+		"withheld page": {page: 25 * time.Minute, unreachable: 1},
+		"silent":        {roundTrip: time.Hour, unreachable: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testenv.FakeTime(t, func(t *testing.T) {
