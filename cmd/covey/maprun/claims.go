@@ -31,8 +31,14 @@ type owner struct {
 	failed bool
 }
 
-// rivalsLocked returns the other inputs that have claimed one of the names, and the first such name.
-func (c *claims) rivalsLocked(input string, names []string) (rivals []*owner, contested string) {
+// rival is another input that has claimed a name, or one with the same hash.
+type rival struct {
+	*owner
+	contested string
+}
+
+// rivalsLocked returns the other inputs that have claimed one of the names, each with the first such name.
+func (c *claims) rivalsLocked(input string, names []string) (rivals []rival) {
 	seen := map[string]bool{input: true}
 	for _, name := range names {
 		key := shortHash([]byte(name))
@@ -45,12 +51,9 @@ func (c *claims) rivalsLocked(input string, names []string) (rivals []*owner, co
 			continue
 		}
 		seen[other.input] = true
-		rivals = append(rivals, other)
-		if contested == "" {
-			contested = name
-		}
+		rivals = append(rivals, rival{other, name})
 	}
-	return rivals, contested
+	return rivals
 }
 
 // takeLocked claims those of the names that are free.
@@ -84,7 +87,7 @@ func (m *Run) keepSaved(input string, saved *record, list *io.SectionReader) boo
 	}
 	m.claims.mu.Lock()
 	defer m.claims.mu.Unlock()
-	if rivals, _ := m.claims.rivalsLocked(input, namesOf(files)); !ok || len(rivals) > 0 {
+	if !ok || len(m.claims.rivalsLocked(input, namesOf(files))) > 0 {
 		return false
 	}
 	if slices.ContainsFunc(files, func(f file) bool { return !m.to.holds(f.name, f.sum) }) {
@@ -114,7 +117,7 @@ func (m *Run) claimNames(ctx context.Context, r client.MapResult, names []string
 	if at := slices.IndexFunc(names, func(name string) bool { return !m.to.accepts(name) }); at >= 0 && r.Call.Output == nil {
 		return []Rejection{{r.Name, r.Number, fmt.Errorf("its result cannot be saved as %q; give it another name", m.to.locate(names[at]))}}, nil
 	}
-	rivals, contested := m.claims.rivalsLocked(input, names)
+	rivals := m.claims.rivalsLocked(input, names)
 	var gone []string
 	for _, rival := range rivals {
 		if rival.failed {
@@ -123,12 +126,11 @@ func (m *Run) claimNames(ctx context.Context, r client.MapResult, names []string
 		rival.failed = true
 		gone = append(gone, rival.names...)
 		name, number := m.source.inputOf(rival.input)
-		shared := rival.names[slices.IndexFunc(rival.names, func(n string) bool { return slices.Contains(names, n) })]
-		rejected = append(rejected, Rejection{name, number, m.collision(shared, input)})
+		rejected = append(rejected, Rejection{name, number, m.collision(rival.contested, input)})
 	}
 	var refusal error
 	if len(rivals) > 0 {
-		refusal = m.collision(contested, rivals[0].input)
+		refusal = m.collision(rivals[0].contested, rivals[0].input)
 		if r.Call.Output != nil { // the cluster has written it
 			gone = append(gone, input)
 		}

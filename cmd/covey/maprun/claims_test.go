@@ -214,6 +214,23 @@ func TestFolderHasExactlyTheResultsThatShareNoName(t *testing.T) {
 	})
 }
 
+// A function can find two names with one hash in about 2^32 tries.
+func TestNamesWithOneHashFailBothInputs(t *testing.T) {
+	t.Parallel()
+	folder := &outFolder{dir: t.TempDir()}
+	journal, _, err := folder.open()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer journal.file.Close()
+	m := &Run{source: &source{Config: &Config{OutDir: folder.dir}}, journal: journal, to: folder}
+	m.claims.owners = map[uint64]*owner{shortHash([]byte("b")): {input: "000001", names: []string{"a"}}}
+	rejected, err := m.claimNames(t.Context(), client.MapResult{Number: 2, Call: new(wire.Invocation)}, []string{"b"})
+	if err != nil || len(rejected) != 2 {
+		t.Errorf("rejected %v with the error %v, want both inputs", rejected, err)
+	}
+}
+
 func FuzzReadArchive(f *testing.F) {
 	f.Add(answer{[]string{"a", "d/b"}, "text"}.result(client.MapInput{}, new(client.MapOptions)).Body)
 	f.Fuzz(func(t *testing.T, data []byte) {

@@ -79,21 +79,23 @@ func (f *outFolder) locate(name string) string { return filepath.Join(f.dir, nam
 // isResultName reports whether a name, which may be an object's key, is that of one file below the folder.
 func isResultName(name string) bool {
 	below := filepath.IsLocal(name) && filepath.Clean(name) == name && name != "."
-	// Git runs the commands that a .git/config names, and some file systems ignore case.
+	// Git runs the commands that a .git/config names, and some file systems ignore case, or have short names.
 	unfit := slices.ContainsFunc(strings.Split(name, "/"), func(part string) bool {
-		return len(part) > maxFileName || strings.EqualFold(visible(part), ".git")
+		return len(part) > maxFileName || strings.EqualFold(visible(part), ".git") || strings.EqualFold(visible(part), "git~1")
 	})
 	return below && !unfit && !strings.HasPrefix(strings.ToLower(visible(name)), journalFile)
 }
 
-// visible removes Unicode's format characters, such as U+200C. HFS+ ignores some of them in names (CVE-2014-9390).
+// visible removes what some file systems ignore in a name (CVE-2014-9390): HFS+ some of Unicode's format characters,
+// such as U+200C, and FAT the dots and spaces at its end.
 func visible(name string) string {
-	return strings.Map(func(r rune) rune {
+	name = strings.Map(func(r rune) rune {
 		if unicode.Is(unicode.Cf, r) {
 			return -1
 		}
 		return r
 	}, name)
+	return strings.TrimRight(name, ". ")
 }
 
 func (f *outFolder) prepare(name string, in *client.MapInput) {
@@ -112,7 +114,7 @@ func (f *outFolder) prepare(name string, in *client.MapInput) {
 // symbolic link, nor belong to a name that the file system takes for the same, and that has claimed it first.
 func (f *outFolder) claim(name string) bool {
 	// Git also takes a folder with HEAD, objects and refs for a repository, and runs the commands that its config names.
-	if !isResultName(name) || f.fold(filepath.Base(name)) == f.fold("HEAD") {
+	if !isResultName(name) || f.fold(visible(filepath.Base(name))) == f.fold("HEAD") {
 		return false
 	}
 	for dir := filepath.Dir(name); dir != "."; dir = filepath.Dir(dir) {

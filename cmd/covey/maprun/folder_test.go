@@ -70,7 +70,7 @@ func TestKeysThatDifferInCaseOrNormalizationDoNotShareAFile(t *testing.T) {
 
 func TestNoSpellingOfAResultReachesGitOrTheJournal(t *testing.T) {
 	t.Parallel()
-	for _, name := range []string{".git/config", "a/.GIT/config", ".g\u200cit/config", "\ufeff.covey-map"} {
+	for _, name := range []string{".git/config", "a/.GIT/config", ".g\u200cit/config", "\ufeff.covey-map", ".git./config", ".git /config", "GIT~1/config"} {
 		if isResultName(name) {
 			t.Errorf("%+q may name a result", name)
 		}
@@ -80,7 +80,7 @@ func TestNoSpellingOfAResultReachesGitOrTheJournal(t *testing.T) {
 func TestResultsCannotMakeAFolderIntoABareRepository(t *testing.T) {
 	t.Parallel()
 	folder := &outFolder{dir: t.TempDir()}
-	for name, want := range map[string]bool{"HEAD": false, "a/HEAD": false, "head": true, "HEAD.txt": true, "HEAD/a": true} {
+	for name, want := range map[string]bool{"HEAD": false, "a/HEAD": false, "HEAD.": false, "head": true, "HEAD.txt": true, "HEAD/a": true} {
 		if got := folder.accepts(name); got != want {
 			t.Errorf("%s: got %v", name, got)
 		}
