@@ -5,9 +5,10 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"regexp"
 	"slices"
 	"strings"
+
+	"mvdan.cc/sh/v3/syntax"
 
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
@@ -68,30 +69,42 @@ func (h *host) prepareLine(w *workspace, r *run, path string) (*executable, erro
 	return &program, nil
 }
 
-// needsArgument reports whether the shell would expand $1 in a line that gives it no default. That of awk's program is
-// in single quotes. Running the line with `set -u` would not tell, because a pipeline hides the failure.
+// needsArgument reports whether the shell would expand the line's own $1, and the line gives it no default. Running
+// the line with `set -u` would not tell, because a pipeline hides the failure.
 func needsArgument(line string) bool {
-	argument := regexp.MustCompile(`^\$([1@*]|\{[1@*]([^-:0-9]|:[^-]))`)
-	// closers has what ends each open quote, substitution or subshell. A substitution has quotes of its own.
-	closers := []byte{0}
-	for i := 0; i < len(line); i++ {
-		closer := closers[len(closers)-1]
-		switch c := line[i]; {
-		case c == closer && c != 0:
-			closers = closers[:len(closers)-1]
-		case closer == '\'':
-		case c == '\\':
-			i++
-		case c == '"', c == '`', c == '\'' && closer != '"':
-			closers = append(closers, c)
-		case c == '(' && closer != '"':
-			closers = append(closers, ')')
-		case strings.HasPrefix(line[i:], "$("):
-			closers = append(closers, ')')
-			i++
-		case c == '$' && argument.MatchString(line[i:]):
-			return true
-		}
+	program, err := syntax.NewParser().Parse(strings.NewReader(line), "")
+	if err != nil {
+		return false // the shell reports that
 	}
-	return false
+	needed, replacedAt := false, uint(len(line))
+	syntax.Walk(program, func(node syntax.Node) bool {
+		if node == nil || node.Pos().Offset() >= replacedAt {
+			return false
+		}
+		switch node := node.(type) {
+		case *syntax.FuncDecl: // it has arguments of its own
+			return false
+		case *syntax.CallExpr:
+			if setsArguments(node) {
+				replacedAt = node.End().Offset()
+			}
+		case *syntax.WordIter:
+			needed = needed || !node.InPos.IsValid()
+		case *syntax.ParamExp:
+			hasDefault := node.Exp != nil && (node.Exp.Op == syntax.DefaultUnset || node.Exp.Op == syntax.DefaultUnsetOrNull)
+			needed = needed || !hasDefault && node.Param != nil && slices.Contains([]string{"1", "@", "*"}, node.Param.Value)
+		}
+		return true
+	})
+	return needed
+}
+
+// setsArguments reports whether a command is a `set` that replaces $1, and does not only change options.
+func setsArguments(call *syntax.CallExpr) bool {
+	if len(call.Args) < 2 || call.Args[0].Lit() != "set" {
+		return false
+	}
+	first := call.Args[1].Lit()
+	return !strings.HasPrefix(first, "-") && !strings.HasPrefix(first, "+") ||
+		slices.ContainsFunc(call.Args, func(arg *syntax.Word) bool { return arg.Lit() == "--" })
 }

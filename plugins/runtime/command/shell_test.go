@@ -15,6 +15,15 @@ func TestALineNeedsItsArgumentOnlyIfTheShellExpandsIt(t *testing.T) {
 		`awk "{print \$1}"`:           false,
 		`cat "${1:--}" "${1-}" ${10}`: false,
 		`sort | wc -l; echo $`:        false,
+		`echo ${#1}`:                  true,
+		`for x; do echo "$x"; done`:   true,
+		"# don't retry\ncurl \"$1\"":  true,
+		`set -eu -o pipefail; cat $1`: true,
+		`set -- $1; echo $2`:          true,
+		`set -- $(wc); echo $1`:       false,
+		`f() { echo "$1"; }; f $(wc)`: false,
+		`for x in a b; do wc; done`:   false,
+		"cat <<'E'\n$1\nE":            false,
 	} {
 		if got := needsArgument(line); got != want {
 			t.Errorf("%s: got %v", line, got)
