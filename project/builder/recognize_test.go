@@ -59,11 +59,30 @@ func TestASiteNamesTheAccessRulesOfOtherServers(t *testing.T) {
 		{"staticwebapp.config.json", `{"navigationFallback": {"rewrite": "/index.html"}}`, false},
 		{"dist/admin/.htaccess", "AuthType Basic\nrequire valid-user\n", true},
 		{"dist/.htaccess", "# Require nothing\nRewriteEngine On\n", false},
+		{"dist/Web.config", "<authorization>", true},
 		{"dist/_redirects", "/admin/* 200! Role=admin\n", true},
 	} {
 		_, said := makeFor(t, testenv.Tree(t, map[string]string{"covey.yaml": "runtime: static\ncode: dist", "dist/index.html": "", c.file: c.text}))
 		if named := strings.Count(said, c.file) == 1; named != c.named {
 			t.Errorf("%s with %q: %s", c.file, c.text, said)
+		}
+	}
+}
+
+func TestASiteDoesNotPublishThePasswordsOfOtherServers(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		file, text string
+		refused    bool
+	}{
+		{"_headers", "/admin/*\n  Basic-Auth: ann:secret\n", true},
+		{"_headers", "/*\n  X-Frame-Options: DENY\n", false},
+		{"netlify.toml", `Basic-Auth = "ann:secret"`, true},
+		{"app/Web.config", `<add connectionString="Server=db"/>`, true},
+	} {
+		got := packaged(t, testenv.Tree(t, map[string]string{"covey.yaml": "runtime: static", "index.html": "", c.file: c.text}))
+		if strings.Contains(got, "a server's code: "+c.file) != c.refused {
+			t.Errorf("%s with %q: %s", c.file, c.text, got)
 		}
 	}
 }
