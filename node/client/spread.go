@@ -58,7 +58,8 @@ func newSpread(c *Client) *spread {
 	var ctx context.Context
 	ctx, s.stop = context.WithCancel(context.Background())
 	s.probe = sync.OnceFunc(func() {
-		endpoints := c.endpoints()[:min(len(c.endpoints()), maxSpread)]
+		endpoints := c.endpoints()
+		endpoints = endpoints[:min(len(endpoints), maxSpread)]
 		answered := make(chan struct{}, len(endpoints)) // no probe blocks
 		for _, e := range endpoints {
 			s.probing.Go(func() {
