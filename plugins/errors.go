@@ -45,10 +45,9 @@ func FunctionErrorOf(f *frame.Failure) *FunctionError {
 	return &FunctionError{Type: f.Type, Message: f.Message, Stack: f.Stack, Unhandled: f.Kind != frame.KindFunction, ExitCode: f.ExitCode, Final: f.Final, RetryAfter: f.RetryAfter}
 }
 
-// reportedError converts an instance's failure. That cannot have the types for which a node repeats a call without
-// counting an attempt, even if it passes on the error of another function.
-func reportedError(f *frame.Failure) *FunctionError {
-	e := FunctionErrorOf(f)
+// reported returns an error that an instance has described. That cannot have the types for which a node repeats a
+// call without counting an attempt, even if it passes on the error of another function.
+func reported(e *FunctionError) *FunctionError {
 	if e.Type == TypeCrowded || e.Type == TypeMemoryPressure {
 		e.Type = strings.TrimPrefix(e.Type, "Runtime.")
 	}
@@ -171,7 +170,7 @@ func replyError(a *frame.Reply, result *frame.Result) error {
 		if err := f.Parse(a.Body); err != nil {
 			return fmt.Errorf("read error: %w", err)
 		}
-		return reportedError(&f)
+		return reported(FunctionErrorOf(&f))
 	}
 	return fmt.Errorf("%w: unexpected %s in reply to a call", frame.ErrProtocol, a.Type)
 }
@@ -225,7 +224,7 @@ func (s *replyStream) Read(p []byte) (int, error) {
 	var f *frame.Failure
 	switch {
 	case errors.As(err, &f):
-		return n, reportedError(f)
+		return n, reported(FunctionErrorOf(f))
 	case errors.Is(err, frame.ErrClosed) && !s.conn.closed.Load():
 		return n, &ExitError{Cause: withoutClosed(err)}
 	}

@@ -217,10 +217,10 @@ func (c *grpcConn) invoke(req *functionpb.InvokeRequest, deadline time.Time) (*R
 		s := status.Convert(err)
 		return nil, &FunctionError{Type: s.Code().String(), Message: s.Message(), Unhandled: true}
 	case failure != nil:
-		return nil, &FunctionError{
+		return nil, reported(&FunctionError{
 			Type: cmp.Or(failure.GetType(), "Error"), Message: failure.GetMessage(), Stack: failure.GetStack(), Unhandled: failure.GetUnhandled(),
 			Final: failure.GetFinal(), RetryAfter: time.Duration(min(failure.GetRetryAfterMs(), math.MaxInt32)) * time.Millisecond,
-		}
+		})
 	case len(resp.GetPayload()) > c.cfg.MaxBody:
 		return nil, ResponseTooLarge(int64(c.cfg.MaxBody))
 	}

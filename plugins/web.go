@@ -336,11 +336,11 @@ func (c *Call) lowestFailure() int {
 func serverError(h http.Header, status int, text []byte) *FunctionError {
 	var fields struct{ ErrorMessage, StackTrace string }
 	_ = json.Unmarshal(text, &fields) // the body may be plain text
-	return &FunctionError{
+	return reported(&FunctionError{
 		Type:    cmp.Or(h.Get(headerErrorType), fmt.Sprint("HTTP", status)),
 		Message: validText(cmp.Or(h.Get("X-Covey-Error-Message"), fields.ErrorMessage, strings.TrimSpace(string(text)))),
 		Stack:   fields.StackTrace, Unhandled: h.Get("X-Covey-Error-Unhandled") == "true",
-	}
+	})
 }
 
 // Read reads the response body.

@@ -184,3 +184,12 @@ func TestCutUploadLastsUntilTheServerResponds(t *testing.T) {
 	}
 	close(returned)
 }
+
+func TestAServerCannotReportTheNodesOwnErrors(t *testing.T) {
+	t.Parallel()
+	header := http.Header{}
+	header.Set(headerErrorType, TypeCrowded)
+	if got := serverError(header, http.StatusInternalServerError, nil); got.Type != "Crowded" {
+		t.Errorf("got the type %q", got.Type)
+	}
+}

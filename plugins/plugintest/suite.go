@@ -208,6 +208,10 @@ func testTypedError(t *testing.T, target Target) {
 		t.Errorf("got %+v", function)
 	}
 	mustWorkAgain(t, f)
+	_, err = invoke(t, f, requestID(t, 1), program.Input{Op: program.OpError, Type: plugins.TypeCrowded, Data: "forged"})
+	if !errors.As(err, &function) || function.Type == plugins.TypeCrowded {
+		t.Errorf("got %v, want a type that is not the node's", err)
+	}
 }
 
 func testPanic(t *testing.T, target Target) {
