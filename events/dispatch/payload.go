@@ -19,9 +19,13 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// maxStoredBodies limits a payload in memory, in multiples of MaxBody. A destination record holds both a request and
-// its response, and JSON may take six bytes for each of theirs.
-const maxStoredBodies = 16
+const (
+	// maxStoredBodies limits a payload in memory, in multiples of MaxBody. A destination record holds both a request and
+	// its response, and JSON may take six bytes for each of theirs.
+	maxStoredBodies = 16
+	// minStoredLimit leaves room for a connector's largest message, which does not depend on MaxBody.
+	minStoredLimit = 96 << 20
+)
 
 // errNoTurn means that the node has enough payloads, so that a message should go back before any of its bytes move.
 var errNoTurn = errors.New("the node has fetched enough payloads")
@@ -179,7 +183,7 @@ func checkPieces(data *eventspb.Object) error {
 
 // read returns data that has passed checkPieces, or frame.ErrTooLarge if that does not fit in memory.
 func (d *Dispatcher) read(ctx context.Context, data *eventspb.Object) ([]byte, error) {
-	if limit := maxStoredBodies * d.cfg.MaxBody; data.GetBytes() > limit {
+	if limit := max(maxStoredBodies*d.cfg.MaxBody, minStoredLimit); data.GetBytes() > limit {
 		return nil, fmt.Errorf("%w: the event's payload has %d bytes, and the limit is %d", frame.ErrTooLarge, data.GetBytes(), limit)
 	}
 	if err := budget.From(ctx).Take(2 * data.GetBytes()); err != nil { // the call holds an encoded copy
