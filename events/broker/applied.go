@@ -24,7 +24,7 @@ func (l *leaseManager) refused(txn *eventspb.Txn, r *eventspb.Refusal) {
 		return
 	}
 	for _, s := range txn.GetSettles() {
-		c := l.queue(s.GetLease().GetQueue()).leases[s.GetLease().GetSeq()]
+		c := l.find(s.GetLease())
 		awaitsResult := c != nil && (c.settling || c.overtaken)
 		if awaitsResult && sameGrant(c.pb(), s.GetLease()) {
 			l.recheck(c)

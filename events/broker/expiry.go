@@ -154,7 +154,7 @@ func (l *leaseManager) renew(node string, req *eventspb.RenewRequest) *eventspb.
 	l.renewArriving(node, req.GetArriving())
 	res := &eventspb.RenewResponse{}
 	for _, pb := range req.GetLeases() {
-		c := l.queue(pb.GetQueue()).leases[pb.GetSeq()]
+		c := l.find(pb)
 		if c == nil {
 			c = l.adopt(node, &eventspb.Held{Lease: pb})
 		}
@@ -200,8 +200,7 @@ func (l *leaseManager) renewArriving(node string, request uint64) {
 // valid.
 func (l *leaseManager) adopt(node string, held *eventspb.Held) *messageLease {
 	pb := held.GetLease()
-	q := l.queue(pb.GetQueue())
-	if q.leases[pb.GetSeq()] != nil || q.released[pb.GetSeq()] {
+	if q := l.queues[pb.GetQueue()]; q != nil && (q.leases[pb.GetSeq()] != nil || q.released[pb.GetSeq()]) {
 		return nil
 	}
 	s, err := l.store.Message(pb.GetQueue(), pb.GetSeq())
@@ -210,6 +209,7 @@ func (l *leaseManager) adopt(node string, held *eventspb.Held) *messageLease {
 		l.report(err)
 		return nil
 	}
+	q := l.queue(pb.GetQueue())
 	q.forget(pb.GetSeq())
 	c := &messageLease{
 		queue: q, seq: pb.GetSeq(), attempt: pb.GetAttempt(), lost: s.GetLost(), key: s.GetMessage().GetKey(), node: node,

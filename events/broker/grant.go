@@ -17,6 +17,9 @@ import (
 // grantBytes limits the message bytes in one response.
 const grantBytes = 1 << 20
 
+// maxOffers is how many offers of a request count, because each pass looks at all of them. A node offers one lease of a queue.
+const maxOffers = 256
+
 // leaseRequest is a pending request for messages.
 type leaseRequest struct {
 	id    uint64
@@ -35,10 +38,11 @@ type leaseRequest struct {
 }
 
 func newLeaseRequest(node string, req *eventspb.LeaseRequest) *leaseRequest {
+	offers := slices.Clone(req.GetOffers()[:min(len(req.GetOffers()), maxOffers)])
 	a := &leaseRequest{
 		id: req.GetId(), wait: min(time.Duration(req.GetWaitMs())*time.Millisecond, events.MaxWait),
 		node: node, queue: req.GetQueue(), remaining: max(int(req.GetMax()), 1), batches: int(req.GetBatches()),
-		hold: req.GetHold(), ahead: req.GetAhead(), offers: req.GetOffers(), defaultHold: req.GetDefaultHold(),
+		hold: req.GetHold(), ahead: req.GetAhead(), offers: offers, defaultHold: req.GetDefaultHold(),
 		lease: time.Duration(req.GetLeaseMs()) * time.Millisecond, reply: make(chan []*eventspb.Batch, 1),
 	}
 	if a.batches <= 0 {

@@ -222,13 +222,13 @@ func (l *leaseManager) observe(c *messageLease, s *eventspb.Settle) {
 // answerOffers tells a node to release a lease that waits there, if another node could begin it now.
 func (l *leaseManager) answerOffers(a *leaseRequest, now time.Time) {
 	for _, pb := range a.offers {
-		q := l.queues[pb.GetQueue()]
-		if q == nil || q.leases[pb.GetSeq()] == nil {
+		held := l.find(pb)
+		if held == nil || held.node != a.node {
 			continue
 		}
 		idle := func(c candidate) bool { return c.node != a.node && c.demand == atOnce && !c.ejected }
-		if slices.ContainsFunc(l.candidates(q, q.leases[pb.GetSeq()].placement, now), idle) {
-			a.got = append(a.got, &eventspb.Batch{Queue: q.name, Wanted: true})
+		if slices.ContainsFunc(l.candidates(held.queue, held.placement, now), idle) {
+			a.got = append(a.got, &eventspb.Batch{Queue: held.queue.name, Wanted: true})
 		}
 	}
 }
@@ -236,12 +236,11 @@ func (l *leaseManager) answerOffers(a *leaseRequest, now time.Time) {
 // vacate stops counting leases towards what their node holds, because their calls have ended.
 func (l *leaseManager) vacate(node string, leases []*eventspb.Lease) {
 	for _, pb := range leases {
-		q := l.queue(pb.GetQueue())
-		if c := q.leases[pb.GetSeq()]; c != nil && c.node == node && !c.vacated && sameGrant(c.pb(), pb) {
+		if c := l.find(pb); c != nil && c.node == node && !c.vacated && sameGrant(c.pb(), pb) {
 			c.freeCall()
 			c.vacated = true
-			q.countHeld(node, -1)
-			l.activate(q)
+			c.queue.countHeld(node, -1)
+			l.activate(c.queue)
 		}
 	}
 }

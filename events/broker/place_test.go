@@ -265,6 +265,29 @@ func TestOfferedLeaseIsWantedOnlyByANodeWithRoom(t *testing.T) {
 	})
 }
 
+func TestRenewalsAndOffersThatANodeMakesUpCostTheLeaderLittle(t *testing.T) {
+	place(t, func(p *placing) {
+		p.runners = map[state.VersionNumber][]string{1: {"a", "idle"}}
+		p.send(numbered(1, 1)...)
+		ask := func(node string, offers ...*eventspb.Lease) []*eventspb.Batch {
+			res, _ := p.lease(p.ctx, node, &eventspb.LeaseRequest{Max: 1, WaitMs: 5000, Hold: map[string]int32{placedQueue: 1}, Offers: offers})
+			return res.GetBatches()
+		}
+		offers := slices.Repeat([]*eventspb.Lease{ask("a")[0].GetDeliveries()[0].GetLease()}, 4*maxOffers)
+		p.tasks.Go(func() { ask("idle") })
+		if own, other := len(ask("a", offers...)), len(ask("b", offers...)); own != maxOffers || other != 0 {
+			p.Errorf("the holder got %d answers, and another node %d", own, other)
+		}
+		unknown := []*eventspb.Lease{{Queue: "queue/default/unknown", Seq: 1}}
+		_ = p.leases.do(p.ctx, func() {
+			p.leases.renew("b", &eventspb.RenewRequest{Leases: unknown, Vacated: unknown})
+			if p.leases.queues[unknown[0].GetQueue()] != nil {
+				p.Error("the leader keeps state for a queue that does not exist")
+			}
+		})
+	})
+}
+
 func TestVacatedLeaseMakesRoomOnlyOnItsNode(t *testing.T) {
 	place(t, func(p *placing) {
 		p.runners = map[state.VersionNumber][]string{1: {"a"}}

@@ -79,6 +79,14 @@ func (l *leaseManager) queue(name string) *queueState {
 	return q
 }
 
+// find returns the lease of the message that pb names, or nil. It creates no state, because a node may send any name.
+func (l *leaseManager) find(pb *eventspb.Lease) *messageLease {
+	if q := l.queues[pb.GetQueue()]; q != nil {
+		return q.leases[pb.GetSeq()]
+	}
+	return nil
+}
+
 // restart rescans the queue from the first message that may be delivered.
 func (l *leaseManager) restart(q *queueState) {
 	q.cursor = 0
