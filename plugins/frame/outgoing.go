@@ -114,7 +114,7 @@ type CallOptions struct {
 	// ToEnd is for a call that must not stop halfway. If the context is done after the call was sent, the peer hears
 	// that the caller has disconnected, and the wait goes on until the deadline. The context still ends a streamed reply.
 	ToEnd bool
-	// Unhurried lifts the deadline once a buffered reply has begun to arrive. Use it only with a trusted peer.
+	// Unhurried gives a buffered reply that has begun to arrive by the deadline another 30 minutes.
 	Unhurried bool
 	// Sent, if set, is called once the call has been written. It is not called if the call fails before that begins.
 	Sent func()
@@ -169,6 +169,9 @@ func (s *Session) CallWith(ctx context.Context, p CallOptions, t Type, head Appe
 	return reply, nil
 }
 
+// arrivalTimeout is how long a peer can keep a call's buffer by withholding the rest of a reply. 8 MiB take that long at 40 kbit/s.
+const arrivalTimeout = 30 * time.Minute
+
 // wait returns nil when the call completes, or the reason for giving it up.
 func (s *Session) wait(ctx context.Context, c *call, p CallOptions) error {
 	defer c.stop()
@@ -182,6 +185,8 @@ func (s *Session) wait(ctx context.Context, c *call, p CallOptions) error {
 			if !p.Unhurried || !c.arriving.Load() {
 				return context.DeadlineExceeded
 			}
+			p.Unhurried = false
+			expired = c.until(time.Now().Add(arrivalTimeout))
 		case <-done:
 			if !p.ToEnd {
 				return context.Cause(ctx)

@@ -384,6 +384,21 @@ func TestContextEndsLazily(t *testing.T) {
 	}
 }
 
+func TestWithheldReplyEndsAnUnhurriedCall(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		a, b := net.Pipe()
+		run(t, b, SessionConfig{Handler: func(in *Incoming) {
+			_, _ = b.Write(frames(Header{Type: ResultReply, ID: in.id, Flags: FlagMore, Length: 8}, uint64(5)))
+			<-in.Context().Done()
+		}})
+		deadline := time.Now().Add(time.Second)
+		_, err := run(t, a, SessionConfig{}).CallWith(t.Context(), CallOptions{Deadline: deadline, Unhurried: true}, InvokeCall, nil, nil)
+		if !errors.Is(err, context.DeadlineExceeded) || time.Since(deadline) != arrivalTimeout {
+			t.Errorf("got %v, %v after the deadline", err, time.Since(deadline))
+		}
+	})
+}
+
 func TestDeadlineEndsTheWait(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		a, b := net.Pipe()

@@ -460,6 +460,28 @@ func TestCallOverTheBudgetDoesNotStart(t *testing.T) {
 	testenv.Until(t, "everything is released", func() bool { return b.Used() == 0 })
 }
 
+func TestOnlyAFewPingsAreFreeOfTheBudget(t *testing.T) {
+	t.Parallel()
+	b := budget.New(1 << 20)
+	reserve := (&Link{cfg: Config{Budget: b}}).reserver("a")
+	for range 2 { // the first round's places come back
+		var releases []func()
+		for range freePings + 1 {
+			release, err := reserve(frame.HostCallRequest, nil, frame.CallMemory)
+			if err != nil {
+				t.Fatal(err)
+			}
+			releases = append(releases, release)
+		}
+		if b.Used() != frame.CallMemory {
+			t.Errorf("%d bytes are charged, want those of one call", b.Used())
+		}
+		for _, release := range releases {
+			release()
+		}
+	}
+}
+
 func TestAnUploadSurvivesARefusalAndCarriesItsTrailer(t *testing.T) {
 	t.Parallel()
 	n := newNetwork()

@@ -68,12 +68,20 @@ func (l *Link) serve(ctx context.Context, conn net.Conn) {
 	}
 }
 
-// reserver charges a peer's calls. Only a large one is worth parsing twice to find its app.
+// freePings is how many pings of one connection may be in progress without a charge, so that a full node still answers them.
+const freePings = 4
+
+// reserver charges the calls of one connection. Only a large one is worth parsing twice to find its app.
 func (l *Link) reserver(from state.NodeID) frame.ReserveFunc {
+	pings := make(chan struct{}, freePings)
 	return func(t frame.Type, head []byte, size int64) (func(), error) {
 		share := budget.Share{Kind: budget.Peer, Name: string(from)}
 		if t != frame.InvokeCall && size < 2*frame.CallMemory {
-			size = 0 // never refuse a ping
+			select {
+			case pings <- struct{}{}:
+				return func() { <-pings }, nil
+			default:
+			}
 		}
 		if size >= 2*frame.CallMemory {
 			if call := new(callHead); call.parse(head) == nil {
