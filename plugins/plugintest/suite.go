@@ -484,8 +484,13 @@ func testMemory(t *testing.T, target Target) {
 	if got := mustInvoke(t, f, 0, program.Input{Op: program.OpAllocate, N: 8 << 20}); got.N != 8<<20 {
 		t.Errorf("got %+v", got)
 	}
-	if _, err := invoke(t, f, requestID(t, 1), program.Input{Op: program.OpAllocate, N: 512 << 20}); err == nil {
-		t.Fatal("an instance limited to 64 MiB allocated 512 MiB")
+	// Without a cgroup the node polls, so the function must stay above its limit for longer than one call may take.
+	const calls = 20
+	for i := range calls {
+		if _, err := invoke(t, f, requestID(t, 1+i), program.Input{Op: program.OpAllocate, N: 512 << 20}); err != nil {
+			mustWorkAgain(t, f)
+			return
+		}
 	}
-	mustWorkAgain(t, f)
+	t.Fatalf("an instance limited to 64 MiB allocated 512 MiB in each of %d calls", calls)
 }
