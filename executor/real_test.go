@@ -301,7 +301,12 @@ func TestCallsShareARealInstanceSafely(t *testing.T) {
 	if depth := <-holding; depth != 3 {
 		t.Errorf("the host call has depth %d, want 3", depth)
 	}
-	if err := invoke(t.Context(), program.OpPanic); !errors.As(err, new(*plugins.FunctionError)) {
+	var err error
+	testenv.Until(t, "the instance takes a second event", func() bool { // it waits in its queue while the instance lags
+		err = invoke(t.Context(), program.OpPanic)
+		return !errors.Is(err, ErrBacklogged)
+	})
+	if !errors.As(err, new(*plugins.FunctionError)) {
 		t.Errorf("the panic gave %v", err)
 	}
 	testenv.Until(t, "a call ignores its cancellation", func() bool { // it may also expire before it starts

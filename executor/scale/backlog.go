@@ -59,6 +59,8 @@ type Backlog struct {
 	// ceiling follows crowding and backpressure. 0 means none.
 	ceiling   float64
 	heldUntil time.Time
+	// full is set while a lack of slots is the only cause of the ceiling.
+	full bool
 
 	// nested is the most calls of the same version that an event has needed at once, besides itself.
 	nested int
@@ -198,7 +200,7 @@ func (b *Backlog) forget(now time.Time, n Node) {
 	// Otherwise a few calls that wait for an hour would block a version whose earlier calls computed.
 	overdue := call > 0 && !b.progress.IsZero() && now.Sub(b.progress) > 3*call+rampTime
 	if overdue && n.Running > 0 && n.leavesCPU() {
-		*b = Backlog{ceiling: b.ceiling, heldUntil: b.heldUntil, nested: b.nested, outdated: true}
+		*b = Backlog{ceiling: b.ceiling, heldUntil: b.heldUntil, full: b.full, nested: b.nested, outdated: true}
 	}
 }
 
@@ -272,10 +274,25 @@ func (b *Backlog) PushBack(now time.Time, running int) {
 	b.lower(max(float64(running-1), 1), now.Add(Target))
 }
 
+// Full lets no more calls run than now, because further ones have waited for a slot in vain.
+func (b *Backlog) Full(now time.Time, running int) {
+	only := b.full || b.ceiling == 0
+	b.PushBack(now, running+1)
+	b.full = only
+}
+
+// Widened undoes Full, because an instance takes more calls now.
+func (b *Backlog) Widened() {
+	if b.full {
+		b.ceiling = 0
+	}
+}
+
 // HeldBack reports whether crowding or backpressure has just lowered the number of calls.
 func (b *Backlog) HeldBack(now time.Time) bool { return now.Before(b.heldUntil) }
 
 func (b *Backlog) lower(ceiling float64, until time.Time) {
+	b.full = false
 	if b.ceiling == 0 || ceiling < b.ceiling {
 		b.ceiling = ceiling
 	}

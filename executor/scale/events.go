@@ -129,7 +129,7 @@ func (p *Pool) returnEvents(now time.Time) {
 	}
 	stuck := func(c *Call) bool { return c.Class == Event && p.waited(now, c) > period }
 	if p.refuseIf(ErrBacklogged, stuck) > 0 && p.declined {
-		p.events.policy.PushBack(now, p.events.running+1)
+		p.events.policy.Full(now, p.events.running)
 	}
 }
 

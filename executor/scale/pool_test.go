@@ -239,3 +239,37 @@ func TestUnfinishedCallsAreChargedOnlyTheirOwnMemory(t *testing.T) {
 		}
 	}
 }
+
+// The only instance that may run is late to show that it has read its first event, so the second goes back to its queue.
+func TestEventsComeAgainOnceALateInstanceHasRoom(t *testing.T) {
+	t.Parallel()
+	for _, backpressure := range []bool{false, true} {
+		p := NewPool(Limits{CPUs: 2, Share: 2, Concurrency: 4, Max: 1, Queue: 10, Timeout: time.Hour})
+		now, in := time.Unix(1, 0), new(Instance)
+		p.Start(in)
+		p.Ready(now, in, Startup{Concurrency: 4, Window: 1})
+		p.Arrive(now, &Call{Class: Event})
+		p.Arrive(now, &Call{Class: Event})
+		p.Next(now)
+		if backpressure {
+			p.PushBack(now)
+		}
+		var decision Decision
+		for lag := Interval; lag < 2*period && decision.Call == nil; lag += Interval {
+			now = now.Add(Interval)
+			p.Observe(now, in, Observation{Lag: lag, Runnable: 1})
+			p.Tick(now)
+			decision, _ = p.Next(now)
+		}
+		if !errors.Is(decision.Err, ErrBacklogged) || p.Room(now) != 0 {
+			t.Fatalf("the second event got %+v, and there is room for %d", decision, p.Room(now))
+		}
+		for range 2 {
+			now = now.Add(Interval)
+			p.Observe(now, in, Observation{Read: 1})
+		}
+		if room := p.Room(now); (room == 0) != backpressure {
+			t.Errorf("with backpressure %v, there is room for %d events", backpressure, room)
+		}
+	}
+}
