@@ -29,7 +29,7 @@ func (l *instantLauncher) launch(context.Context, *instance) (*launched, error) 
 	return &launched{process: p, plane: p}, nil
 }
 
-func (l *instantLauncher) limitsMemory() bool { return true }
+func (l *instantLauncher) LimitsMemory() bool { return true }
 
 type instantInstance struct {
 	gone chan struct{}

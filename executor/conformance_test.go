@@ -35,9 +35,8 @@ func TestConformance(t *testing.T) {
 	box := newSandbox(t)
 	// Grouped, so that the sandbox is closed after the parallel cases.
 	t.Run("suite", func(t *testing.T) {
-		plugintest.Run(t, plugintest.Target{LargePayloads: true, Start: func(t *testing.T, o plugintest.Options) plugintest.Function {
-			return startTarget(t, box, o)
-		}})
+		start := func(t *testing.T, o plugintest.Options) plugintest.Function { return startTarget(t, box, o) }
+		plugintest.Run(t, plugintest.Target{Start: start, LargePayloads: true, PollsMemory: !box.LimitsMemory()})
 	})
 }
 
@@ -77,7 +76,8 @@ func (h hostedRuntime) run(t *testing.T) {
 	path := packDir(t, h.code)
 	var versions atomic.Uint64
 	var callers sync.Map // plugins.HostHandler by version
-	e := newReal(t, newSandbox(t), func(cfg *Config) {
+	box := newSandbox(t)
+	e := newReal(t, box, func(cfg *Config) {
 		cfg.Node, cfg.Runtimes = "node-7", []runtimes.Runtime{h.Runtime}
 		cfg.CPUs = 64 // calls that meet poll for each other, which on a busy machine looks like overload
 		cfg.Code = func(context.Context, string) (*os.File, error) { return os.Open(path) }
@@ -111,7 +111,7 @@ func (h hostedRuntime) run(t *testing.T) {
 	}
 	e.Reconcile([]Spec{*first})
 	t.Run("suite", func(t *testing.T) {
-		plugintest.Run(t, plugintest.Target{Lacks: h.lacks, LargePayloads: first.traits().LargePayloads, Start: func(t *testing.T, o plugintest.Options) plugintest.Function {
+		start := func(t *testing.T, o plugintest.Options) plugintest.Function {
 			version := first.Version // expected by the context case
 			if !strings.HasSuffix(t.Name(), "/context") {
 				version = versions.Add(1)
@@ -121,7 +121,8 @@ func (h hostedRuntime) run(t *testing.T) {
 				callers.Store(f.spec.Version, o.Host)
 			}
 			return f
-		}})
+		}
+		plugintest.Run(t, plugintest.Target{Start: start, Lacks: h.lacks, LargePayloads: first.traits().LargePayloads, PollsMemory: !box.LimitsMemory()})
 	})
 }
 

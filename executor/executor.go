@@ -118,7 +118,7 @@ func New(cfg Config) (*Executor, error) {
 
 // newExecutor is New with an injectable machine and launcher.
 func newExecutor(cfg Config, machine machine, launch launcher) (*Executor, error) {
-	cfg.Overcommit = cfg.Overcommit && launch.limitsMemory()
+	cfg.Overcommit = cfg.Overcommit && launch.LimitsMemory()
 	if cfg.Created == nil {
 		cfg.Created = func(Key) int64 { return 1 }
 	}

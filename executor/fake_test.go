@@ -129,7 +129,7 @@ func (l *fakeLauncher) hold(ctx context.Context, _ *Spec) (func(), error) {
 	}
 }
 
-func (l *fakeLauncher) limitsMemory() bool { return l.cgroups }
+func (l *fakeLauncher) LimitsMemory() bool { return l.cgroups }
 
 func (l *fakeLauncher) AvailableCPU() (time.Duration, bool) { return 0, false }
 

@@ -102,8 +102,8 @@ type launcher interface {
 	// hold prepares a version's code, and keeps it until release. It is not subject to the start timeout.
 	hold(ctx context.Context, spec *Spec) (release func(), _ error)
 	launch(ctx context.Context, in *instance) (*launched, error)
-	// limitsMemory reports whether the kernel enforces memory limits.
-	limitsMemory() bool
+	// LimitsMemory reports whether the kernel enforces memory limits.
+	LimitsMemory() bool
 }
 
 const (

@@ -348,8 +348,8 @@ func withHeapFlags(env []string, flags map[string]string) []string {
 	return env
 }
 
-// limitsMemory reports whether the sandbox enforces memory limits.
-func (l *processLauncher) limitsMemory() bool {
+// LimitsMemory reports whether the sandbox enforces memory limits.
+func (l *processLauncher) LimitsMemory() bool {
 	return l.sandbox.Level() >= sandbox.LevelFull
 }
 

@@ -69,7 +69,7 @@ func (s *Sandbox) makeRunDir(shim []byte) error {
 	// directory.
 	const socketRoom = 77
 	reachable := len(dir) <= socketRoom && (s.mode.namespaces || !s.mode.uids)
-	chargesFiles := s.mode.uids && s.limitsMemory() && inMemory(sharedMemory)
+	chargesFiles := s.mode.uids && s.LimitsMemory() && inMemory(sharedMemory)
 	runsShim := func(dir string) bool { return s.mode.template || CheckExecutable(dir) == nil }
 	switch {
 	case s.cfg.RunDir != "":

@@ -53,7 +53,7 @@ func TestModesMemoryIsLimitedFromTheStart(t *testing.T) {
 		if !st.OOM || st.Pressure {
 			t.Errorf("64 MiB of 16: %+v", st)
 		}
-		if survived := st.Code == 3; survived != s.limitsMemory() {
+		if survived := st.Code == 3; survived != s.LimitsMemory() {
 			t.Errorf("the kernel must kill only the child, and the poller all processes: %+v", st)
 		}
 	})

@@ -86,8 +86,8 @@ func (m mode) limitsProcesses() bool {
 // Level returns the level of every instance on this machine.
 func (s *Sandbox) Level() Level { return s.description.Level }
 
-// limitsMemory reports whether the kernel enforces Spec.Memory. If not, pollMemory does.
-func (s *Sandbox) limitsMemory() bool { return s.tree.version != 0 }
+// LimitsMemory reports whether the kernel enforces Spec.Memory. If not, the sandbox polls, and may miss a brief excess.
+func (s *Sandbox) LimitsMemory() bool { return s.tree.version != 0 }
 
 // Describe returns a copy of what New has detected.
 func (s *Sandbox) Describe() Description {
@@ -152,7 +152,7 @@ func (s *Sandbox) lacks() string {
 	if !s.mode.ownNetwork() {
 		missing = append(missing, "network rules")
 	}
-	if !s.limitsMemory() {
+	if !s.LimitsMemory() {
 		missing = append(missing, "exact memory limits")
 	}
 	if !s.mode.template {

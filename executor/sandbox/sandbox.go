@@ -118,7 +118,7 @@ func newWith(cfg Config, modes []mode) (*Sandbox, error) {
 	if err := s.chooseMode(modes, shim); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
-	if !s.limitsMemory() || !inMemory(s.runDir) {
+	if !s.LimitsMemory() || !inMemory(s.runDir) {
 		s.running.Go(s.pollMemory)
 	}
 	return s, nil

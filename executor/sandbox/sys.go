@@ -66,7 +66,7 @@ func (t cgroupTree) copySys(dir string) error {
 }
 
 // ShowsMemoryLimit reports whether programs can read Spec.Memory from their cgroup.
-func (s *Sandbox) ShowsMemoryLimit() bool { return s.mode.namespaces && s.limitsMemory() }
+func (s *Sandbox) ShowsMemoryLimit() bool { return s.mode.namespaces && s.LimitsMemory() }
 
 // mountCgroups adds the steps that show the instance its own cgroups, read-only. In its cgroup
 // namespace they are the roots, in /proc/self/cgroup as in mountinfo.

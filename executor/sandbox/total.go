@@ -46,7 +46,7 @@ func (s *Sandbox) LimitTotal(limit int64) error {
 
 // TotalMemory returns the bytes that all instances use, without the file cache.
 func (s *Sandbox) TotalMemory() int64 {
-	if !s.limitsMemory() {
+	if !s.LimitsMemory() {
 		return s.total.polled.Load()
 	}
 	n, _ := (&cgroup{version: s.tree.version, dirs: s.tree.dirs}).memory()

@@ -484,8 +484,10 @@ func testMemory(t *testing.T, target Target) {
 	if got := mustInvoke(t, f, 0, program.Input{Op: program.OpAllocate, N: 8 << 20}); got.N != 8<<20 {
 		t.Errorf("got %+v", got)
 	}
-	// Without a cgroup the node polls, so the function must stay above its limit for longer than one call may take.
-	const calls = 20
+	calls := 1
+	if target.PollsMemory { // one call may end between two polls
+		calls = 20
+	}
 	for i := range calls {
 		if _, err := invoke(t, f, requestID(t, 1+i), program.Input{Op: program.OpAllocate, N: 512 << 20}); err != nil {
 			mustWorkAgain(t, f)

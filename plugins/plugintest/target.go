@@ -65,4 +65,6 @@ type Target struct {
 	Lacks []Capability
 	// LargePayloads adds the cases whose calls set InputFile and LargeOutput. It is the runtime's trait of that name.
 	LargePayloads bool
+	// PollsMemory means that the host enforces Options.Memory by polling, so that a brief excess may pass.
+	PollsMemory bool
 }
