@@ -146,6 +146,8 @@ const (
 	MaxBackoff = 24 * time.Hour
 	// FailingAfter is how many failed attempts show that a message keeps failing.
 	FailingAfter = 3
+	// MaxFailingScan is how many delayed messages are searched for such ones, beginning with those that are due first.
+	MaxFailingScan = 10_000
 )
 
 var (

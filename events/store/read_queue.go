@@ -216,13 +216,13 @@ func (v *view) dueWithin(nowMs, ms int64) iter.Seq[DuePoint] {
 // maxFailingKeys is how many keys Failing names for a queue.
 const maxFailingKeys = 3
 
-// Failing describes the messages that keep failing, by queue. It looks at the 10,000 delayed messages that are due first.
+// Failing describes the messages that keep failing, by queue. It looks at up to [events.MaxFailingScan] delayed messages.
 func (st *Store) Failing(nowMs int64) (map[string]*eventspb.Failing, error) {
 	found := map[string]*eventspb.Failing{}
 	err := st.read(func(v *view) {
 		seen := 0
 		for p := range v.dueWithin(nowMs, events.MaxBackoff.Milliseconds()) {
-			if seen++; seen > maxDueScan {
+			if seen++; seen > events.MaxFailingScan {
 				return
 			}
 			h, _ := v.message(p.messageList, p.Seq)

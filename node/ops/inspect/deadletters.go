@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/printable"
@@ -24,6 +25,7 @@ func (in *Inspector) inspectEvents(ctx context.Context) (alerts []wire.Alert, no
 	}
 	view := in.cluster.View()
 	notes = awaitingNotes(view, in.cluster, in.cfg.Triggers.DueCalls(view, found.GetQueues()))
+	notes = append(notes, uncheckedNotes(view, found.GetQueues())...)
 	return append(failingAlerts(view, found.GetQueues()), deadLetterAlerts(view, found.GetQueues())...), notes, found.GetStreams()
 }
 
@@ -72,6 +74,24 @@ func failingAlerts(view *state.View, queues []*eventspb.QueueInfo) (alerts []wir
 		})
 	}
 	return alerts
+}
+
+// uncheckedNotes says if failingAlerts may lack some events, and names the queue with the most delayed ones.
+func uncheckedNotes(view *state.View, queues []*eventspb.QueueInfo) []string {
+	var delayed uint64
+	var most *eventspb.QueueInfo
+	for _, q := range queues {
+		delayed += q.GetDelayed()
+		if q.GetDelayed() > most.GetDelayed() {
+			most = q
+		}
+	}
+	if delayed <= events.MaxFailingScan {
+		return nil
+	}
+	kind, app, name := trigger.OwnerOf(view, most.GetQueue())
+	return []string{fmt.Sprintf("of %d delayed events, only the %d that are due first were checked for repeated failures; %s/%s has the most, so see `covey queue backlog --app %s`",
+		delayed, events.MaxFailingScan, kind, name, app)}
 }
 
 // maxQuoted limits a text that an alert takes from a function or a sender.

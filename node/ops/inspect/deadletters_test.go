@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
@@ -24,5 +25,18 @@ func TestDeadLetterAlertsAreBoundedAndLeaveOutExecutions(t *testing.T) {
 	}
 	if last := got[maxDeadQueues].Remedy; !strings.Contains(last, "--app app-10`") {
 		t.Errorf("the last remedy is %q", last)
+	}
+}
+
+func TestStatusSaysIfItHasNotCheckedAllDelayedEvents(t *testing.T) {
+	t.Parallel()
+	view := state.New().View()
+	queues := []*eventspb.QueueInfo{{Queue: "queue/shop/orders", Ready: 1 << 20}, {Queue: "async/shop/mail", Delayed: events.MaxFailingScan}}
+	if got := uncheckedNotes(view, queues); got != nil {
+		t.Errorf("all were checked, but the notes are %q", got)
+	}
+	queues[0].Delayed = 1
+	if got := uncheckedNotes(view, queues); len(got) != 1 || !strings.Contains(got[0], "async/mail has the most") {
+		t.Errorf("one was left out, and the notes are %q", got)
 	}
 }
