@@ -172,7 +172,7 @@ func (s source) checkBuiltEnv(c *wrangler.Config) error {
 	}
 }
 
-// bundleWorker returns the form that Wrangler would upload, and the paths of the files that it has bundled.
+// bundleWorker returns the form that Wrangler would upload, and the paths of the files that it has put in.
 // A dry run needs neither an account nor a network.
 func bundleWorker(ctx context.Context, dir string, c *wrangler.Config, opts builder.Options) (_ []byte, imports []string, _ error) {
 	own := npm.FindPackage(dir, "wrangler")
@@ -213,7 +213,7 @@ func bundleWorker(ctx context.Context, dir string, c *wrangler.Config, opts buil
 		project.Sayf(opts.Output, "warning: the Worker imports %s by an alias, so Covey cannot tell whether it is current; import it by its path", name)
 	}
 	content, err := os.ReadFile(form)
-	return content, imports, err
+	return content, append(imports, c.FoundModules(content)...), err
 }
 
 // mentionSecrets names the secrets that the Worker has in development, because Wrangler's file need not list them.

@@ -166,14 +166,40 @@ func (t *translator) worker(from Worker, index int) error {
 // emailHandler matches the method in a bundle's usual forms. It only leads to a warning.
 var emailHandler = regexp.MustCompile(`(?m)^  (async )?email(\(\w+, \w+.*\{|,?)$`)
 
+// partsOf reads a form, whose first line has its boundary.
+func partsOf(form []byte) *multipart.Reader {
+	first, _, _ := strings.Cut(string(form[:min(len(form), 100)]), "\r\n")
+	return multipart.NewReader(bytes.NewReader(form), strings.TrimPrefix(first, "--"))
+}
+
+// FoundModules returns the paths of the modules that Wrangler has put into a form by its rules, without bundling them.
+// It stops at a damaged part, which [Translate] reports.
+func (c *Config) FoundModules(form []byte) (paths []string) {
+	if !c.Get("no_bundle").Bool() && !c.Get("find_additional_modules").Bool() {
+		return nil
+	}
+	base := filepath.Dir(c.Path(c.Get("main").Str))
+	if dir := c.Get("base_dir").Str; dir != "" {
+		base = c.Path(dir)
+	}
+	for parts := partsOf(form); ; {
+		part, err := parts.NextRawPart()
+		if err != nil {
+			return paths
+		}
+		if name := filepath.FromSlash(part.FormName()); part.FileName() != "" && filepath.IsLocal(name) {
+			paths = append(paths, filepath.Join(base, name))
+		}
+	}
+}
+
 // modules reads a form. It returns its metadata, and the files of its parts.
 func (t *translator) modules(form io.Reader, w *workerd.Worker, folder string) (metadata gjson.Result, files map[string]string, _ error) {
 	text, err := io.ReadAll(io.LimitReader(form, maxForm))
 	if err != nil {
 		return metadata, nil, err
 	}
-	first, _, _ := strings.Cut(string(text[:min(len(text), 100)]), "\r\n")
-	parts := multipart.NewReader(bytes.NewReader(text), strings.TrimPrefix(first, "--"))
+	parts := partsOf(text)
 	types := map[string]string{
 		"application/javascript+module": "esModule", "application/javascript": "commonJsModule", "application/wasm": "wasm",
 		"text/plain": "text", "application/octet-stream": "data", "application/json": "json",
