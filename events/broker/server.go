@@ -115,7 +115,7 @@ func (s *server) Inspect(ctx context.Context, req *eventspb.InspectRequest) (*ev
 			l.addUpcoming(queues)
 			if err == nil && req.GetFailing() {
 				var failing map[string]*eventspb.Failing
-				failing, err = l.store.Failing(l.cfg.clock.Now().UnixMilli())
+				failing, res.FailingTruncated, err = l.store.Failing(l.cfg.clock.Now().UnixMilli())
 				for _, q := range queues {
 					q.Failing = failing[q.GetQueue()]
 				}

@@ -1405,9 +1405,11 @@ type InspectResponse struct {
 	Queues  []*QueueInfo           `protobuf:"bytes,1,rep,name=queues,proto3" json:"queues,omitempty"`
 	Streams []*StreamInfo          `protobuf:"bytes,2,rep,name=streams,proto3" json:"streams,omitempty"`
 	// The stored bytes by queue, stream or keyspace name.
-	Sizes         map[string]uint64 `protobuf:"bytes,5,rep,name=sizes,proto3" json:"sizes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Sizes map[string]uint64 `protobuf:"bytes,5,rep,name=sizes,proto3" json:"sizes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// The search for QueueInfo.failing has stopped at events.MaxFailingScan messages.
+	FailingTruncated bool `protobuf:"varint,6,opt,name=failing_truncated,json=failingTruncated,proto3" json:"failing_truncated,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *InspectResponse) Reset() {
@@ -1459,6 +1461,13 @@ func (x *InspectResponse) GetSizes() map[string]uint64 {
 		return x.Sizes
 	}
 	return nil
+}
+
+func (x *InspectResponse) GetFailingTruncated() bool {
+	if x != nil {
+		return x.FailingTruncated
+	}
+	return false
 }
 
 type BrowseRequest struct {
@@ -2242,11 +2251,12 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\afailing\x18\x03 \x01(\bR\afailing\">\n" +
 	"\bUpcoming\x12\x16\n" +
 	"\x06sender\x18\x01 \x01(\x04R\x06sender\x12\x1a\n" +
-	"\bmessages\x18\x02 \x01(\x04R\bmessages\"\xf9\x01\n" +
+	"\bmessages\x18\x02 \x01(\x04R\bmessages\"\xa6\x02\n" +
 	"\x0fInspectResponse\x122\n" +
 	"\x06queues\x18\x01 \x03(\v2\x1a.covey.events.v1.QueueInfoR\x06queues\x125\n" +
 	"\astreams\x18\x02 \x03(\v2\x1b.covey.events.v1.StreamInfoR\astreams\x12A\n" +
-	"\x05sizes\x18\x05 \x03(\v2+.covey.events.v1.InspectResponse.SizesEntryR\x05sizes\x1a8\n" +
+	"\x05sizes\x18\x05 \x03(\v2+.covey.events.v1.InspectResponse.SizesEntryR\x05sizes\x12+\n" +
+	"\x11failing_truncated\x18\x06 \x01(\bR\x10failingTruncated\x1a8\n" +
 	"\n" +
 	"SizesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +

@@ -216,13 +216,14 @@ func (v *view) dueWithin(nowMs, ms int64) iter.Seq[DuePoint] {
 // maxFailingKeys is how many keys Failing names for a queue.
 const maxFailingKeys = 3
 
-// Failing describes the messages that keep failing, by queue. It looks at up to [events.MaxFailingScan] delayed messages.
-func (st *Store) Failing(nowMs int64) (map[string]*eventspb.Failing, error) {
-	found := map[string]*eventspb.Failing{}
-	err := st.read(func(v *view) {
+// Failing describes the messages that keep failing, by queue. truncated means that it has stopped at [events.MaxFailingScan].
+func (st *Store) Failing(nowMs int64) (found map[string]*eventspb.Failing, truncated bool, err error) {
+	found = map[string]*eventspb.Failing{}
+	err = st.read(func(v *view) {
 		seen := 0
 		for p := range v.dueWithin(nowMs, events.MaxBackoff.Milliseconds()) {
 			if seen++; seen > events.MaxFailingScan {
+				truncated = true
 				return
 			}
 			h, _ := v.message(p.messageList, p.Seq)
@@ -247,7 +248,7 @@ func (st *Store) Failing(nowMs int64) (map[string]*eventspb.Failing, error) {
 			})
 		}
 	})
-	return found, err
+	return found, truncated, err
 }
 
 // Browse lists messages of a queue, or finds one by its id.

@@ -121,3 +121,26 @@ func TestReadsSeeWholeEntriesBesideCommitsAndHoles(t *testing.T) {
 		}
 	}
 }
+
+// A message that is due after the longest backoff cannot be a retry, so it does not count.
+func TestSearchForFailingMessagesSaysIfItIsTruncated(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	backoff := events.MaxBackoff.Milliseconds()
+	for _, step := range []struct {
+		messages  int
+		delayMs   int64
+		truncated bool
+	}{{events.MaxFailingScan, backoff / 2, false}, {1, 2 * backoff, false}, {1, backoff / 2, true}} {
+		txn := &eventspb.Txn{}
+		for range step.messages {
+			delayed := to("q", "m")
+			delayed.DelayMs = step.delayMs
+			txn.Appends = append(txn.Appends, delayed)
+		}
+		f.do(txn)
+		if _, truncated, err := f.Failing(0); truncated != step.truncated || err != nil {
+			t.Errorf("after %+v, got %v, %v", step, truncated, err)
+		}
+	}
+}

@@ -1,8 +1,10 @@
 package inspect
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
@@ -25,7 +27,7 @@ func (in *Inspector) inspectEvents(ctx context.Context) (alerts []wire.Alert, no
 	}
 	view := in.cluster.View()
 	notes = awaitingNotes(view, in.cluster, in.cfg.Triggers.DueCalls(view, found.GetQueues()))
-	notes = append(notes, uncheckedNotes(view, found.GetQueues())...)
+	notes = append(notes, uncheckedNotes(view, found)...)
 	return append(failingAlerts(view, found.GetQueues()), deadLetterAlerts(view, found.GetQueues())...), notes, found.GetStreams()
 }
 
@@ -77,21 +79,14 @@ func failingAlerts(view *state.View, queues []*eventspb.QueueInfo) (alerts []wir
 }
 
 // uncheckedNotes says if failingAlerts may lack some events, and names the queue with the most delayed ones.
-func uncheckedNotes(view *state.View, queues []*eventspb.QueueInfo) []string {
-	var delayed uint64
-	var most *eventspb.QueueInfo
-	for _, q := range queues {
-		delayed += q.GetDelayed()
-		if q.GetDelayed() > most.GetDelayed() {
-			most = q
-		}
-	}
-	if delayed <= events.MaxFailingScan {
+func uncheckedNotes(view *state.View, found *eventspb.InspectResponse) []string {
+	if !found.GetFailingTruncated() || len(found.GetQueues()) == 0 {
 		return nil
 	}
+	most := slices.MaxFunc(found.GetQueues(), func(a, b *eventspb.QueueInfo) int { return cmp.Compare(a.GetDelayed(), b.GetDelayed()) })
 	kind, app, name := trigger.OwnerOf(view, most.GetQueue())
-	return []string{fmt.Sprintf("of %d delayed events, only the %d that are due first were checked for repeated failures; %s/%s has the most, so see `covey queue backlog --app %s`",
-		delayed, events.MaxFailingScan, kind, name, app)}
+	return []string{fmt.Sprintf("only the %d delayed events that are due first were checked for repeated failures; %s/%s has the most, so see `covey queue backlog --app %s`",
+		events.MaxFailingScan, kind, name, app)}
 }
 
 // maxQuoted limits a text that an alert takes from a function or a sender.

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
@@ -31,12 +30,12 @@ func TestDeadLetterAlertsAreBoundedAndLeaveOutExecutions(t *testing.T) {
 func TestStatusSaysIfItHasNotCheckedAllDelayedEvents(t *testing.T) {
 	t.Parallel()
 	view := state.New().View()
-	queues := []*eventspb.QueueInfo{{Queue: "queue/shop/orders", Ready: 1 << 20}, {Queue: "async/shop/mail", Delayed: events.MaxFailingScan}}
-	if got := uncheckedNotes(view, queues); got != nil {
+	found := &eventspb.InspectResponse{Queues: []*eventspb.QueueInfo{{Queue: "queue/shop/orders", Ready: 1 << 20, Delayed: 1}, {Queue: "async/shop/mail", Delayed: 1 << 19}}}
+	if got := uncheckedNotes(view, found); got != nil {
 		t.Errorf("all were checked, but the notes are %q", got)
 	}
-	queues[0].Delayed = 1
-	if got := uncheckedNotes(view, queues); len(got) != 1 || !strings.Contains(got[0], "async/mail has the most") {
-		t.Errorf("one was left out, and the notes are %q", got)
+	found.FailingTruncated = true
+	if got := uncheckedNotes(view, found); len(got) != 1 || !strings.Contains(got[0], "async/mail has the most") {
+		t.Errorf("some were left out, and the notes are %q", got)
 	}
 }
