@@ -56,18 +56,18 @@ func (c *cluster) typedTables(cl *client.Client) *typedTables {
 	return l
 }
 
-// fill writes count items, 25 at a time.
+// fill writes count items, 25 at a time. It repeats a write as AWS's SDKs do, because a busy machine has elections even without faults.
 func (l *typedTables) fill(table string, count int, item func(id int) string) {
 	inParallel((count+24)/25, func(batch int) bool {
 		var puts []string
 		for id := batch * 25; id < min(batch*25+25, count); id++ {
 			puts = append(puts, `{"PutRequest": {"Item": `+item(id)+`}}`)
 		}
-		_, err := l.nodes[0].Call(l.c.t.Context(), "BatchWriteItem", `{"RequestItems": {%q: [%s]}}`, table, strings.Join(puts, ","))
-		if err != nil {
-			l.c.t.Errorf("fill table %s: %v", table, err)
-		}
-		return err == nil
+		l.c.persist("fill table "+table, func(ctx context.Context) error {
+			_, err := l.nodes[0].Call(ctx, "BatchWriteItem", `{"RequestItems": {%q: [%s]}}`, table, strings.Join(puts, ","))
+			return err
+		})
+		return !l.c.t.Failed()
 	})
 }
 
