@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"slices"
 	"strings"
 
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/advertise"
 	"github.com/covey-dev/covey/cluster/pki"
+	"github.com/covey-dev/covey/internal/textfile"
 )
 
 // checkDataDir decides whether this start creates, joins or resumes a cluster, and at which address.
@@ -60,7 +60,7 @@ func (n *Node) checkDataDir(ctx context.Context) error {
 // a provisioning tool may be about to write it.
 func readJoinToken(text string) (pki.JoinToken, error) {
 	if path, ok := strings.CutPrefix(text, "@"); ok {
-		raw, err := os.ReadFile(path)
+		raw, err := textfile.ReadFile(path)
 		if err != nil {
 			return pki.JoinToken{}, fmt.Errorf("read join token: %w", err)
 		}

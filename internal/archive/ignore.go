@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/bmatcuk/doublestar/v4"
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
+
+	"github.com/covey-dev/covey/internal/textfile"
 )
 
 // IgnoreFile is the name of the top-level file that lists patterns to exclude.
@@ -125,15 +125,18 @@ func isVirtualEnv(root fs.FS, dir string) bool {
 	return err == nil
 }
 
-// ReadText returns a text file as UTF-8, or "" if it does not exist. It honors the byte
-// order marks that Windows tools write.
+// ReadText returns a text file as UTF-8 with LF as its line ends, or "" if it does not exist. If the file
+// has another encoding, it returns the text as well as the error; see [textfile.Decode].
 func ReadText(root fs.FS, name string) (string, error) {
-	text, err := fs.ReadFile(root, name)
+	raw, err := fs.ReadFile(root, name)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", err
 	}
-	text, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), text)
-	return string(text), err
+	text, err := textfile.Decode(raw)
+	if err != nil {
+		err = &fs.PathError{Op: "read", Path: name, Err: err}
+	}
+	return textfile.WithLF(text), err
 }
 
 // Matcher returns a function that reports whether the text of a .gitignore ignores a file or a folder above it.

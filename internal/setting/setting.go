@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"reflect"
 	"regexp"
 	"slices"
@@ -223,21 +224,10 @@ func parseCount(text string) (uint32, error) {
 	return uint32(n), nil
 }
 
-// DurationSyntax is the subset of Go's syntax that the JSON Schema also describes, after optional whole days.
-const DurationSyntax = `^([0-9]+d|([0-9]+d)?([0-9]+(\.[0-9]+)?(ms|s|m|h))+)$`
-
-var durationSyntax = regexp.MustCompile(DurationSyntax)
-
 func parseMillis(text string) (Millis, error) {
-	if text == "0" {
-		return 0, nil
-	}
-	if durationSyntax.MatchString(text + "h") {
-		return 0, fmt.Errorf("%s has no unit: write %[1]ss for seconds, or use ms, m, h or d", text)
-	}
-	d, err := clock.ParseAge(text)
-	if err != nil || !durationSyntax.MatchString(text) {
-		return 0, fmt.Errorf("%q is not a duration such as 30s, 1m30s or 500ms", text)
+	d, err := clock.ParseDuration(text)
+	if err != nil {
+		return 0, err
 	}
 	if d%time.Millisecond != 0 {
 		return 0, fmt.Errorf("%q is not a whole number of milliseconds", text)
@@ -245,18 +235,23 @@ func parseMillis(text string) (Millis, error) {
 	return Millis(d.Milliseconds()), nil
 }
 
-// ParseBytes parses "256MiB", "256M", "1GiB" or a number of bytes. Units are powers of
-// 1024, with or without the "i".
+// SizeSyntax matches what [ParseBytes] accepts. JSON Schemas use it too.
+const SizeSyntax = `^(?:([0-9]+) *[bB]?|([0-9]*\.?[0-9]+) *([kKmMgGtT])[iI]?[bB]?)$`
+
+var sizeSyntax = regexp.MustCompile(SizeSyntax)
+
+// ParseBytes parses every size that a user writes or Covey prints: "256MiB", "256M", "1.5 GiB" or a number of
+// bytes. Units are powers of 1024, with or without the "i". A fraction of a byte is rounded up.
 func ParseBytes(text string) (Bytes, error) {
-	digits := strings.TrimRight(text, "KMGTiBbkmgt ")
-	n, err := strconv.ParseUint(digits, 10, 63)
-	shift, ok := map[string]int{
-		"": 0, "b": 0, "k": 10, "kb": 10, "kib": 10, "m": 20, "mb": 20, "mib": 20, "g": 30, "gb": 30, "gib": 30,
-	}[strings.ToLower(strings.TrimSpace(text[len(digits):]))]
-	if err != nil || !ok || n > (1<<62)>>shift {
-		return 0, fmt.Errorf("%q is not a size such as 256MiB", text)
+	const largest = 1 << 62
+	if match := sizeSyntax.FindStringSubmatch(text); match != nil {
+		n, _ := strconv.ParseFloat(match[1]+match[2], 64) // too many digits give infinity
+		shift := map[string]int{"K": 10, "M": 20, "G": 30, "T": 40}[strings.ToUpper(match[3])]
+		if n = math.Ceil(math.Ldexp(n, shift)); n <= largest {
+			return Bytes(n), nil
+		}
 	}
-	return Bytes(n << shift), nil
+	return 0, fmt.Errorf("%q is not a size such as 256MiB", text)
 }
 
 // Check validates the current value. A setting that is not set is valid.

@@ -55,3 +55,21 @@ func TestValuesTravelBetweenStructsAndGetDefaults(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestParseBytesAcceptsWhatCoveyPrints(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]Bytes{"1.5GiB": 3 << 29, "1.5 GiB": 3 << 29, "2TiB": 2 << 40, "512Mi": 512 << 20, "5 B": 5, "0.1k": 103} {
+		if got, err := ParseBytes(text); got != want || err != nil {
+			t.Errorf("ParseBytes(%q) = %d, %v; want %d", text, got, err, want)
+		}
+	}
+	for size := Bytes(1); size < 1<<52; size = size*3 + 1 {
+		if got, err := ParseBytes(size.String()); got != size || err != nil {
+			t.Errorf("ParseBytes(%q) = %d, %v", size, got, err)
+		}
+		printed := Rounded(uint64(size))
+		if got, err := ParseBytes(printed); Rounded(uint64(got)) != printed || err != nil {
+			t.Errorf("ParseBytes(%q) = %d, %v", printed, got, err)
+		}
+	}
+}

@@ -17,6 +17,7 @@ import (
 	"github.com/covey-dev/covey/events/route"
 	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/internal/textfile"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -60,7 +61,7 @@ type Function struct {
 // empty. For an invalid file, the error joins one *Problem per mistake.
 func LoadApp(dir, profile string) (*App, error) {
 	path := filepath.Join(dir, FileName)
-	text, err := os.ReadFile(path)
+	text, err := textfile.ReadFile(path)
 	if err != nil {
 		return nil, fmt.Errorf("read manifest: %w", err)
 	}
@@ -104,7 +105,9 @@ func Nearest(dir string) (found, app string, err error) {
 		if info, err := os.Stat(dir); err == nil && info.Mode()&fs.ModeSticky != 0 {
 			break // as in /tmp, any user may have put a file there
 		}
-		if text, err := archive.ReadText(os.DirFS(dir), FileName); err == nil {
+		if text, err := archive.ReadText(os.DirFS(dir), FileName); errors.Is(err, textfile.ErrEncoding) {
+			return "", "", fmt.Errorf("%s: %w", dir, err) // to skip it would choose another app
+		} else if err == nil {
 			top, err := (&parser{files: map[*yaml.Node]string{}}).document(filepath.Join(dir, FileName), []byte(text))
 			if err != nil {
 				return "", "", err
@@ -258,7 +261,7 @@ func (p *parser) folder(dir, profile string) (*yaml.Node, error) {
 	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 		return nil, fmt.Errorf("there is no folder %s; for a single file, use code", dir)
 	}
-	text, err := os.ReadFile(filepath.Join(dir, FileName))
+	text, err := textfile.ReadFile(filepath.Join(dir, FileName))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}

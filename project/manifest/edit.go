@@ -14,6 +14,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/covey-dev/covey/internal/fsync"
+	"github.com/covey-dev/covey/internal/textfile"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -87,7 +88,7 @@ func WaiveLine(names []string) string {
 // Edit replaces the manifest at path, which need not exist, with what change makes of its text. After any error,
 // the file is as it was. A link to the file stays a link.
 func Edit(path string, change func(text []byte) ([]byte, error)) error {
-	text, err := os.ReadFile(path)
+	text, err := textfile.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

@@ -189,7 +189,7 @@ func TestParseRefusesOtherDocuments(t *testing.T) {
 		"env: 5\n":                           "f:1: env must be a mapping",
 		"minInstances: 3\nmaxInstances: 2\n": "f:1: minInstances (3) is greater than maxInstances",
 		"? [a]\n: b\n":                       "a key must be a non-empty",
-		"timeout: 100us\n":                   "is not a duration",
+		"timeout: 100us\n":                   "is not a whole number of milliseconds",
 		"timeout: 0s\n":                      "is 0",
 		"memory: 0\n":                        "is 0",
 		"memory: 9999999999G":                "is not a size",

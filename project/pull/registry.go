@@ -21,6 +21,8 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
+
+	"github.com/covey-dev/covey/internal/textfile"
 )
 
 // errPlainHTTP refuses a request that would expose credentials, or accept a forged image.
@@ -85,7 +87,7 @@ func trustedCAs(host, file string) (*x509.CertPool, error) {
 		files = append(files, found...)
 	}
 	for _, path := range append(files, file) {
-		text, _ := os.ReadFile(path)
+		text, _ := textfile.ReadFile(path)
 		if !pool.AppendCertsFromPEM(text) && path == file && file != "" {
 			return nil, fmt.Errorf("--registry-ca %s is not a readable file with PEM certificates", file)
 		}
@@ -167,7 +169,7 @@ type podman struct{}
 func (podman) Resolve(target authn.Resource) (authn.Authenticator, error) {
 	settings, _ := os.UserConfigDir() // without it, that file is missing
 	for _, path := range []string{os.Getenv("REGISTRY_AUTH_FILE"), os.Getenv("XDG_RUNTIME_DIR") + "/containers/auth.json", settings + "/containers/auth.json"} {
-		text, err := os.ReadFile(path)
+		text, err := textfile.ReadFile(path)
 		if err != nil {
 			continue
 		}

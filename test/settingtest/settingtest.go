@@ -9,6 +9,7 @@ import (
 	"math"
 	"strings"
 
+	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/setting"
 )
 
@@ -31,9 +32,9 @@ func FileSchema(s setting.Setting) setting.Schema {
 	case "string":
 		out["minLength"] = 1
 	case "duration":
-		out = setting.Schema{"type": "string", "pattern": setting.DurationSyntax, "not": setting.Schema{"pattern": "^[0.dhms]*$"}}
+		out = setting.Schema{"type": "string", "pattern": clock.DurationSyntax, "not": setting.Schema{"pattern": "^[^1-9]*$|[uµn]s"}}
 	case "size":
-		out = setting.Schema{"type": []string{"integer", "string"}, "minimum": 1, "pattern": "^0*[1-9][0-9]{0,9} *([kKmMgG]([iI]?[bB])?|[bB])?$"}
+		out = setting.Schema{"type": []string{"integer", "string"}, "minimum": 1, "pattern": setting.SizeSyntax, "not": setting.Schema{"type": "string", "pattern": "^[^1-9]*$"}}
 	case "list":
 		out["minLength"] = 1
 		out = setting.Schema{"oneOf": []setting.Schema{out, {"type": "array", "items": out}}}

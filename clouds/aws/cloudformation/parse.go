@@ -13,6 +13,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/covey-dev/covey/internal/textfile"
 )
 
 // Limits against hostile templates. CloudFormation takes 1 MB and 500 resources.
@@ -68,8 +70,10 @@ func readLimited(project fs.FS, name string) ([]byte, error) {
 	text, err := io.ReadAll(io.LimitReader(f, maxTemplateBytes+1))
 	if len(text) > maxTemplateBytes {
 		return nil, fmt.Errorf("the file has more than %d MiB; split it", maxTemplateBytes>>20)
+	} else if err != nil {
+		return nil, err
 	}
-	return text, err
+	return textfile.Decode(text)
 }
 
 // jsonEscape matches an escape in a JSON string. It takes a surrogate pair as one.

@@ -14,6 +14,7 @@ import (
 	"slices"
 
 	"github.com/covey-dev/covey/clouds/aws/cloudformation"
+	"github.com/covey-dev/covey/internal/textfile"
 	"github.com/covey-dev/covey/project/manifest"
 	"github.com/covey-dev/covey/project/scaffold"
 )
@@ -34,7 +35,7 @@ func Open(dir string) (*Project, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the project: %w", err)
 	}
-	text, err := os.ReadFile(filepath.Join(dir, manifest.FileName))
+	text, err := textfile.ReadFile(filepath.Join(dir, manifest.FileName))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, errors.Join(err, root.Close())
 	}

@@ -1,7 +1,6 @@
 package host
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
@@ -12,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/covey-dev/covey/internal/textfile"
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
@@ -132,7 +132,7 @@ func readJSON(path string, into any) error {
 	if err != nil {
 		return err
 	}
-	text = bytes.TrimPrefix(text, []byte("\ufeff"))
+	text, _ = textfile.Decode(text) // a deployed app must start, and Azure ignores invalid bytes too
 	if !json.Valid(text) {
 		const quoted = `("(?:[^"\\]|\\.)*")`
 		text = regexp.MustCompile(quoted+`|//.*|/\*(?s:.*?)\*/`).ReplaceAll(text, []byte("$1"))

@@ -17,6 +17,7 @@ import (
 
 	"github.com/covey-dev/covey/clouds/cloudflare/sqlscript"
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/textfile"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
@@ -253,7 +254,7 @@ func (h *host) migrateDatabase(ctx context.Context, db Database) error {
 
 // readMigration returns the statements that record and apply a migration.
 func (h *host) readMigration(db Database, m Migration) ([]statement, error) {
-	sql, err := os.ReadFile(filepath.Join(h.code, m.File))
+	sql, err := textfile.ReadFile(filepath.Join(h.code, m.File))
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,8 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
+
+	"github.com/covey-dev/covey/internal/clock"
 )
 
 // Scheme starts every location.
@@ -68,7 +70,7 @@ func Parse(text string) (Location, error) {
 				return l, fmt.Errorf("addressing %q must be virtual or path", value)
 			}
 		case "timeout":
-			if l.timeout, err = time.ParseDuration(value); err != nil || l.timeout <= 0 {
+			if l.timeout, err = clock.ParseDuration(value); err != nil || l.timeout <= 0 {
 				return l, fmt.Errorf("timeout %q must be a duration such as 30s", value)
 			}
 		default:

@@ -90,7 +90,7 @@ If there is a schedule, --every, --keep and --recipient default to its values.`,
 		sess.say("a backup starts now; `covey backup schedule show` has the result")
 		return showBackups(sess, backups)
 	})
-	cmd.Flags().Var((*ageValue)(&every), "every", "time between two backups")
+	cmd.Flags().Var((*durationValue)(&every), "every", "time between two backups")
 	cmd.Flags().IntVar(&in.Keep, "keep", 7, "number of complete backups to keep")
 	cmd.Flags().StringVar(&in.Node, "node", "", "node that writes the backups")
 	recipientFlag(cmd, &in.Recipients)

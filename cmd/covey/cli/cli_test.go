@@ -342,7 +342,7 @@ func TestSizes(t *testing.T) {
 			t.Errorf("%s is %d, %v", text, b, err)
 		}
 	}
-	for _, text := range []string{"", "MiB", "-1", "1.5G", "1TiB", "1MM", "99999999999999999999", "9000000000G"} {
+	for _, text := range []string{"", "MiB", "-1", "1.5", "1.5B", "1,5G", "1MM", "99999999999999999999", "9000000000G"} {
 		var b bytesValue
 		if b.Set(text) == nil {
 			t.Errorf("%q was accepted as %d", text, b)

@@ -6,13 +6,14 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/covey-dev/covey/internal/textfile"
 )
 
 // settingMark annotates flags that can also be set in the environment or config file.
@@ -80,7 +81,7 @@ func (s *session) readConfig(cmd *cobra.Command) (map[string]any, error) {
 	if s.config == "" {
 		return values, nil
 	}
-	content, err := os.ReadFile(s.config)
+	content, err := textfile.ReadFile(s.config)
 	if err == nil {
 		err = decodeConfig(content, values)
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -14,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/connector"
 	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/internal/textfile"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/passon"
@@ -74,7 +74,7 @@ AWS or at --endpoint. Covey signs their requests with the access key, which is s
 	cmd.RunE = sess.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
 		for _, path := range []*string{&spec.CA, &spec.Certificate} {
 			if *path != "" {
-				text, err := os.ReadFile(*path)
+				text, err := textfile.ReadFile(*path)
 				*path = string(text)
 				if err != nil {
 					return err

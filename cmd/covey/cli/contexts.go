@@ -15,6 +15,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/covey-dev/covey/internal/fsync"
+	"github.com/covey-dev/covey/internal/textfile"
 )
 
 // clusterContext is what `covey login` stores about a cluster.
@@ -71,7 +72,7 @@ func (s *session) readContexts() (*contextFile, error) {
 		return f, nil
 	}
 	f.path = filepath.Join(dir, "covey", "contexts.yaml")
-	raw, err := os.ReadFile(f.path)
+	raw, err := textfile.ReadFile(f.path)
 	if err == nil {
 		err = yaml.Unmarshal(raw, f)
 	}

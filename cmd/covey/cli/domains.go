@@ -3,11 +3,11 @@ package cli
 import (
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/covey-dev/covey/internal/textfile"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -65,8 +65,8 @@ func (g domainCommands) list(cmd *cobra.Command, c *client.Client, _ []string) e
 }
 
 func (g domainCommands) importFiles(cmd *cobra.Command, c *client.Client, args []string) error {
-	chain, chainErr := os.ReadFile(args[1])
-	key, keyErr := os.ReadFile(args[2])
+	chain, chainErr := textfile.ReadFile(args[1])
+	key, keyErr := textfile.ReadFile(args[2])
 	if err := errors.Join(chainErr, keyErr); err != nil {
 		return &usageError{err}
 	}

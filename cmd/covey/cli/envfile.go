@@ -3,25 +3,20 @@ package cli
 import (
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"unicode"
 
-	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/textfile"
 )
 
 // readEnvFile returns the variables of a dotenv file, as NAME=VALUE.
 func readEnvFile(path string) ([]string, error) {
-	if _, err := os.Stat(path); err != nil {
-		return nil, fmt.Errorf("read env file: %w", err)
-	}
-	text, err := archive.ReadText(os.DirFS(filepath.Dir(path)), filepath.Base(path))
+	text, err := textfile.ReadFile(path)
 	if err != nil {
 		return nil, fmt.Errorf("read env file: %w", err)
 	}
-	variables, err := parseEnv(text)
+	variables, err := parseEnv(textfile.WithLF(text))
 	if err != nil {
 		return nil, usagef("%s, %w", path, err)
 	}
@@ -29,16 +24,20 @@ func readEnvFile(path string) ([]string, error) {
 }
 
 // parseEnv reads the dotenv format. Unlike the libraries for it, it expands nothing, because that corrupts
-// a password with a dollar sign. An error has the line's number but not its text, which may be a secret.
+// a password with a dollar sign. It refuses $NAME if the file defines NAME, since its author expects an expansion.
+// An error has the line's number but not its text, which may be a secret.
 func parseEnv(text string) (variables []string, _ error) {
 	assignment := regexp.MustCompile(`^(?:export[ \t]+)?([A-Za-z_][\w.-]*)[ \t]*=`)
-	text = strings.ReplaceAll(text, "\r\n", "\n")
+	reference := regexp.MustCompile(`\$\{?([A-Za-z_]\w*)`)
+	type use struct{ name, rest string }
+	var uses []use
+	defined := map[string]bool{}
 	rest := text
 	line := func() int { return 1 + strings.Count(strings.TrimSuffix(text, rest), "\n") }
 	for {
 		rest = strings.TrimLeftFunc(rest, unicode.IsSpace)
 		if rest == "" {
-			return variables, nil
+			break
 		}
 		if rest[0] == '#' {
 			_, rest, _ = strings.Cut(rest, "\n")
@@ -53,8 +52,22 @@ func parseEnv(text string) (variables []string, _ error) {
 			return nil, fmt.Errorf("line %d: %w", line(), err)
 		}
 		variables = append(variables, match[1]+"="+value)
+		defined[match[1]] = true
+		// Other programs expand nothing in single quotes either.
+		if !strings.HasPrefix(strings.TrimLeft(rest[len(match[0]):], " \t"), "'") {
+			for _, name := range reference.FindAllStringSubmatch(value, -1) {
+				uses = append(uses, use{name[1], rest})
+			}
+		}
 		rest = after
 	}
+	for _, u := range uses {
+		if defined[u.name] {
+			rest = u.rest
+			return nil, fmt.Errorf("line %d: the value refers to %s, but Covey expands no variables; write the value out, or put it in single quotes to keep the $", line(), u.name)
+		}
+	}
+	return variables, nil
 }
 
 // cutEnvValue splits the text after an equals sign into the value and the lines that follow it.

@@ -276,7 +276,7 @@ the app. It covers the last hour by default, and at most the last day.`,
 		}),
 	}
 	sinceFlag(cmd, &query.Since)
-	cmd.Flags().DurationVar(&query.Step, "step", 0, "length of a row, in whole minutes (default 1m for one function)")
+	durationFlag(cmd.Flags(), &query.Step, "step", 0, "length of a row, in whole minutes (default 1m for one function)")
 	return cmd
 }
 

@@ -216,6 +216,6 @@ func (g itemCommands) putCommand() *cobra.Command {
 	}
 	writeFlags(cmd, &w)
 	cmd.Flags().BoolVar(&w.New, "if-absent", false, "fail if the item already exists")
-	cmd.Flags().Var((*ageValue)(&w.TTL), "ttl", "time until it expires (default the table's setting)")
+	cmd.Flags().Var((*durationValue)(&w.TTL), "ttl", "time until it expires (default the table's setting)")
 	return cmd
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"github.com/covey-dev/covey/internal/textfile"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -102,7 +103,7 @@ func (s *session) login(cmd *cobra.Command, addresses []string) error {
 
 // askToken reads a line from standard input. On a terminal it prompts and hides the input.
 func (s *session) askToken(ctx context.Context) (string, error) {
-	read := func() ([]byte, error) { return bufio.NewReader(s.env.Stdin).ReadBytes('\n') }
+	read := func() ([]byte, error) { return bufio.NewReader(textfile.NewLineReader(s.env.Stdin)).ReadBytes('\n') }
 	if terminal(s.env.Stdin) {
 		fd := int(s.env.Stdin.(*os.File).Fd())
 		if state, err := term.GetState(fd); err == nil {
@@ -113,13 +114,17 @@ func (s *session) askToken(ctx context.Context) (string, error) {
 		read = func() ([]byte, error) { return term.ReadPassword(fd) }
 	}
 	answer := make(chan string, 1)
+	var readErr error
 	go func() { // after an interrupt, it ends with the process
-		line, _ := read() // reported below as a missing token
+		var line []byte
+		line, readErr = read()
 		answer <- strings.TrimSpace(string(line))
 	}()
 	select {
 	case token := <-answer:
-		if token == "" {
+		if errors.Is(readErr, textfile.ErrEncoding) {
+			return "", usagef("read the token: %w", readErr)
+		} else if token == "" {
 			return "", usagef("no token was given; create one on a node with: sudo covey token create --scope deploy")
 		}
 		return token, nil

@@ -36,6 +36,6 @@ is cpu. It does not cover the functions. The token needs the admin scope.`,
 			return g.printLine(map[string]any{"file": file}, "%s", file)
 		}),
 	}
-	cmd.Flags().DurationVar(&length, "duration", 10*time.Second, "how long a CPU profile takes, up to 1m")
+	durationFlag(cmd.Flags(), &length, "duration", 10*time.Second, "how long a CPU profile takes, up to 1m")
 	return cmd
 }

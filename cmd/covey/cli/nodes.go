@@ -319,7 +319,7 @@ Then its running calls finish, and it gets no new ones.
 The command waits for those calls, and lists any jobs among them. If any are still running at
 --deadline, the exit code is 1, and they keep running.`
 		cmd.Example += "\n  covey node drain rack-2 --deadline 6h"
-		cmd.Flags().DurationVar(&deadline, "deadline", 15*time.Minute, "how long to wait for the node's calls and jobs, after other nodes have started instances; 0 does not wait for them")
+		durationFlag(cmd.Flags(), &deadline, "deadline", 15*time.Minute, "how long to wait for the node's calls and jobs, after other nodes have started instances; 0 does not wait for them")
 	}
 	return cmd
 }

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/textfile"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -47,8 +48,10 @@ func (g secretCommands) setCommand() *cobra.Command {
 	var file string
 	cmd := &cobra.Command{
 		Use: "set [APP/]NAME", Short: "Create a secret or change its value",
-		Long: `Read a value of up to 32 KiB from a hidden prompt, standard input or a file. Covey stores it unchanged,
-but drops the newline after a single line on standard input. No command shows the value again.
+		Long: `Read a value of up to 32 KiB from a hidden prompt, standard input or a file. No command shows it again.
+
+Standard input is text, in UTF-8 or UTF-16. Covey stores it as UTF-8, without a byte order mark, and drops
+the newline after a single line. --from-file stores any bytes unchanged.
 
 A function gets the secrets that its covey.yaml lists under secrets or secretFiles. A new value
 replaces its instances gradually, without a deploy. If NAME has a slash, write APP/NAME.
@@ -69,14 +72,16 @@ the new one, or if a node that may have the old one is unreachable. The new valu
 			return nil
 		}),
 	}
-	cmd.Flags().StringVar(&file, "from-file", "", "read the value from this file")
+	cmd.Flags().StringVar(&file, "from-file", "", "file whose exact bytes are the value, or - for standard input")
 	return cmd
 }
 
 // readValue reads enough for the cluster to notice an oversized value.
 func (g secretCommands) readValue(ctx context.Context, file, name string) ([]byte, error) {
 	const enough = state.MaxSecretBytes + 3
-	if file != "" {
+	if file == "-" {
+		return io.ReadAll(io.LimitReader(g.env.Stdin, enough))
+	} else if file != "" {
 		f, err := os.Open(file)
 		if err != nil {
 			return nil, err
@@ -89,7 +94,10 @@ func (g secretCommands) readValue(ctx context.Context, file, name string) ([]byt
 		defer fmt.Fprintln(g.env.Stderr)
 		return readHidden(ctx, in)
 	}
-	value, err := io.ReadAll(io.LimitReader(g.env.Stdin, enough))
+	value, err := io.ReadAll(io.LimitReader(textfile.NewReader(g.env.Stdin), enough))
+	if errors.Is(err, textfile.ErrEncoding) {
+		return nil, fmt.Errorf("%w, or pass a binary value with --from-file FILE or --from-file -", err)
+	}
 	if line, ok := bytes.CutSuffix(value, []byte("\n")); ok && !bytes.Contains(line, []byte("\n")) {
 		value = bytes.TrimSuffix(line, []byte("\r"))
 	}

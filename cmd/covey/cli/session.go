@@ -17,6 +17,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/covey-dev/covey/internal/textfile"
 	"github.com/covey-dev/covey/node"
 	"github.com/covey-dev/covey/node/client"
 )
@@ -216,7 +217,7 @@ func flagGiven(cmd *cobra.Command, name string) bool {
 
 // localAddress returns the local node's API address from addressFile, or the default.
 func (s *session) localAddress() string {
-	raw, err := os.ReadFile(filepath.Join(s.dataDir, addressFile))
+	raw, err := textfile.ReadFile(filepath.Join(s.dataDir, addressFile))
 	if text := strings.TrimSpace(string(raw)); err == nil && text != "" {
 		return text
 	}
@@ -226,7 +227,7 @@ func (s *session) localAddress() string {
 // secret returns the API token. It falls back to the given files in the data directory.
 func (s *session) secret(files []string) (string, error) {
 	if s.tokenFile != "" {
-		raw, err := os.ReadFile(s.tokenFile)
+		raw, err := textfile.ReadFile(s.tokenFile)
 		if err != nil {
 			return "", fmt.Errorf("read token: %w", err)
 		}
@@ -236,7 +237,7 @@ func (s *session) secret(files []string) (string, error) {
 		return s.token, nil
 	}
 	for _, name := range files {
-		if raw, err := os.ReadFile(filepath.Join(s.dataDir, name)); err == nil {
+		if raw, err := textfile.ReadFile(filepath.Join(s.dataDir, name)); err == nil {
 			return strings.TrimSpace(string(raw)), nil
 		}
 	}
@@ -249,7 +250,7 @@ const certificateLink = "api.crt"
 // pinned returns a TLS configuration that accepts only the certificate in a file, or nil if
 // there is none. A node's certificate rarely names the loopback address.
 func pinned(path string) *tls.Config {
-	rest, _ := os.ReadFile(path)
+	rest, _ := textfile.ReadFile(path)
 	leaf, rest := pem.Decode(rest)
 	for leaf != nil && leaf.Type != "CERTIFICATE" {
 		leaf, rest = pem.Decode(rest)
@@ -270,7 +271,7 @@ func (s *session) readCA() (string, error) {
 	if s.ca == "" {
 		return "", nil
 	}
-	pem, err := os.ReadFile(s.ca)
+	pem, err := textfile.ReadFile(s.ca)
 	if err != nil {
 		return "", fmt.Errorf("read CA file: %w", err)
 	}

@@ -70,7 +70,7 @@ standard input. When the command succeeds, a majority of the voters has stored i
 	f.StringVar(&p.source, "source", "", "producer of the event, as a URI reference")
 	f.StringVar(&p.subject, "subject", "", "subject of the event")
 	if g.kinds[0] == "queue" {
-		f.Var((*ageValue)(&p.delay), "delay", "how long to delay the delivery of a new message (default the queue's setting)")
+		f.Var((*durationValue)(&p.delay), "delay", "how long to delay the delivery of a new message (default the queue's setting)")
 	}
 	return cmd
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/covey-dev/covey/internal/textfile"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -316,19 +317,21 @@ func readBatches(r io.Reader, send func(batch) error) error {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
+	r = text
 	if bytes.Equal(magic, []byte{0x1f, 0x8b}) {
-		unzipped, err := gzip.NewReader(text)
-		if err != nil {
+		if r, err = gzip.NewReader(text); err != nil {
 			return err
 		}
-		text = bufio.NewReaderSize(unzipped, bufferBytes)
 	}
+	text = bufio.NewReaderSize(textfile.NewLineReader(r), bufferBytes)
 	b := batch{firstLine: 1}
 	var line []byte
 	for number := 1; ; number++ {
 		line, err = appendLine(line[:0], text)
 		atEnd := errors.Is(err, io.EOF)
-		if err != nil && !atEnd {
+		if errors.Is(err, textfile.ErrEncoding) { // it names the line
+			return err
+		} else if err != nil && !atEnd {
 			return fmt.Errorf("line %d: %w", number, err)
 		}
 		full := len(b.lines)+len(line) > batchBytes || number-b.firstLine == batchLines

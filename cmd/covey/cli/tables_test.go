@@ -96,7 +96,7 @@ func TestUnreadableInputIsNamedByLine(t *testing.T) {
 	w.Close()
 	for want, input := range map[string][]byte{
 		"line 3: unexpected EOF": zipped.Bytes()[:zipped.Len()-1],
-		"line 2: it is longer":   append([]byte("one\n"), make([]byte, wire.MaxImportBytes+1)...),
+		"line 2: it is longer":   append([]byte("one\n"), bytes.Repeat([]byte("x"), wire.MaxImportBytes+1)...),
 	} {
 		err := readBatches(bytes.NewReader(input), func(batch) error { return nil })
 		if err == nil || !strings.HasPrefix(err.Error(), want) {

@@ -95,7 +95,7 @@ and its default scope is invoke.`,
 	f.StringVar(&in.kind, "kind", wire.KindAPI, "kind of token: api, join or aws-key")
 	f.StringSliceVar(&in.scopes, "scope", nil, "scopes of an API token or access key: read, invoke, deploy, admin")
 	f.StringVar(&in.app, "only-app", "", "restrict the API token or access key to this app, or an API token to the apps PREFIX*")
-	f.Var((*ageValue)(&in.ttl), "ttl", "time until it expires (default 90 days; 1 hour for a join token, or 1 day if it is ephemeral)")
+	f.Var((*durationValue)(&in.ttl), "ttl", "time until it expires (default 90 days; 1 hour for a join token, or 1 day if it is ephemeral)")
 	f.BoolVar(&in.forever, "forever", false, "create an API token or access key that never expires")
 	f.IntVar(&in.uses, "uses", 0, "number of nodes that may join with the token (default 1); with --ephemeral, the number at a time (default unlimited)")
 	f.BoolVar(&in.ephemeral, "ephemeral", false, "the join token admits nodes that only compute, and leave when they stop")

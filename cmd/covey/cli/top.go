@@ -53,7 +53,7 @@ For a view that stays in place, use watch, or the console.`,
 		}),
 	}
 	f := cmd.Flags()
-	f.DurationVar(&interval, "interval", interval, "time between reports")
+	durationFlag(f, &interval, "interval", interval, "time between reports")
 	f.StringVar(&order.by, "sort", "calls", "column to sort by: "+strings.Join(names, ", "))
 	f.BoolVar(&order.reverse, "reverse", false, "reverse the sort order")
 	f.BoolVar(&once, "once", false, "print one result and exit")

@@ -8,6 +8,8 @@ import (
 
 	"github.com/rs/zerolog"
 	"golang.org/x/time/rate"
+
+	"github.com/covey-dev/covey/internal/textfile"
 )
 
 // ReloadingTLS returns a configuration that serves the certificate in the given PEM files.
@@ -16,7 +18,7 @@ import (
 func ReloadingTLS(certFile, keyFile string, log zerolog.Logger) (*tls.Config, error) {
 	var current atomic.Pointer[tls.Certificate]
 	load := func() error {
-		cert, err := tls.LoadX509KeyPair(certFile, keyFile)
+		cert, err := loadKeyPair(certFile, keyFile)
 		if err != nil {
 			return fmt.Errorf("load --tls-cert %s and --tls-key %s: %w", certFile, keyFile, err)
 		}
@@ -40,4 +42,17 @@ func ReloadingTLS(certFile, keyFile string, log zerolog.Logger) (*tls.Config, er
 		})
 		return current.Load(), nil
 	}}, nil
+}
+
+// loadKeyPair is [tls.LoadX509KeyPair], which would skip a certificate that follows a byte order mark.
+func loadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
+	chain, err := textfile.ReadFile(certFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := textfile.ReadFile(keyFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(chain, key)
 }

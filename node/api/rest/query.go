@@ -61,8 +61,8 @@ func (q *Query) Duration(key string, fallback time.Duration) time.Duration {
 	if q.Get(key) == "" {
 		return fallback
 	}
-	d, err := time.ParseDuration(q.Get(key))
-	q.Check(err == nil && d >= 0, "%s must be a duration such as 30s or 5m", key)
+	d, err := clock.ParseDuration(q.Get(key))
+	q.Check(err == nil, "%s must be a duration such as 30s, 5m or 7d", key)
 	return d
 }
 
@@ -71,7 +71,7 @@ func (q *Query) Time(key string) time.Time {
 	if t, err := time.Parse(time.RFC3339Nano, q.Get(key)); err == nil || q.Get(key) == "" {
 		return t
 	}
-	age, err := clock.ParseAge(q.Get(key))
+	age, err := clock.ParseDuration(q.Get(key))
 	q.Check(err == nil, "%s is neither an RFC 3339 time nor a duration", key)
 	return q.now.Add(-age)
 }

@@ -13,7 +13,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -25,6 +24,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/textfile"
 )
 
 const (
@@ -85,7 +85,7 @@ func NewACME(store *Store, cfg ACMEConfig) (*ACME, error) {
 		template.CA = certmagic.LetsEncryptProductionCA
 	}
 	if cfg.RootsFile != "" {
-		roots, err := os.ReadFile(cfg.RootsFile)
+		roots, err := textfile.ReadFile(cfg.RootsFile)
 		if err != nil {
 			return nil, fmt.Errorf("read --acme-roots: %w", err)
 		}

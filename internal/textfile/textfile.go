@@ -1,0 +1,106 @@
+// Package textfile turns the bytes of a file that Covey parses into UTF-8. It accepts UTF-8, with or
+// without a byte order mark, and UTF-16 with one. It never guesses another encoding.
+//
+// A file's role decides whether it is read here, and its content never does. Manifests, lists, JSON
+// and typed secrets are text. Objects, code, a map's files and binary secrets are not.
+package textfile
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+
+	"golang.org/x/text/encoding"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+)
+
+// ErrEncoding is wrapped by the error for input that is not text in an accepted encoding.
+var ErrEncoding = errors.New("the text is not in UTF-8, or in UTF-16 with a byte order mark")
+
+// NewReader returns the text of r without a byte order mark. A read fails at the first byte that is
+// not text, with an error that names the line. Line ends stay as they are.
+func NewReader(r io.Reader) io.Reader {
+	return transform.NewReader(transform.NewReader(r, decoder()), new(validator))
+}
+
+// NewLineReader is [NewReader] for text that consists of lines. It turns CR and CRLF into LF.
+func NewLineReader(r io.Reader) io.Reader {
+	return transform.NewReader(NewReader(r), new(lineEnds))
+}
+
+// Decode is [NewReader] for bytes in memory. After an error it still returns all of the text, with
+// the invalid bytes, for callers that only search another program's file for a hint.
+func Decode(raw []byte) ([]byte, error) {
+	text, _, err := transform.Bytes(decoder(), raw)
+	if err == nil {
+		_, _, err = transform.Bytes(new(validator), text)
+	}
+	return text, err
+}
+
+// ReadFile is [os.ReadFile] with [Decode]. Its errors name the file.
+func ReadFile(path string) ([]byte, error) {
+	raw, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	text, err := Decode(raw)
+	if err != nil {
+		return text, &fs.PathError{Op: "read", Path: path, Err: err}
+	}
+	return text, nil
+}
+
+// WithLF returns text with each CR and CRLF turned into LF.
+func WithLF(text []byte) string {
+	text, _, _ = transform.Bytes(new(lineEnds), text) // it has no errors
+	return string(text)
+}
+
+func decoder() transform.Transformer { return unicode.BOMOverride(transform.Nop) }
+
+// validator copies UTF-8, and counts lines for its error. It also refuses NUL, because UTF-32, and
+// UTF-16 without a mark, would otherwise pass as UTF-8.
+type validator struct{ lines int }
+
+func (v *validator) Reset() { v.lines = 0 }
+
+func (v *validator) Transform(dst, src []byte, atEOF bool) (nDst, nSrc int, err error) {
+	n, _, err := encoding.UTF8Validator.Transform(dst, src, atEOF)
+	text, _, hasNUL := bytes.Cut(src[:n], []byte{0})
+	v.lines += bytes.Count(text, []byte("\n"))
+	// The messages do not quote the line, which may be a secret.
+	if hasNUL {
+		err = fmt.Errorf("%w: line %d has a NUL byte; save it as UTF-8", ErrEncoding, v.lines+1)
+	} else if errors.Is(err, encoding.ErrInvalidUTF8) {
+		err = fmt.Errorf("%w: line %d has another encoding, such as Windows-1252; save it as UTF-8", ErrEncoding, v.lines+1)
+	}
+	return len(text), len(text), err
+}
+
+// lineEnds turns CR and CRLF into LF. It does not wait for the byte after a CR, so a line from a pipe arrives at once.
+type lineEnds struct{ afterCR bool }
+
+func (l *lineEnds) Reset() { l.afterCR = false }
+
+func (l *lineEnds) Transform(dst, src []byte, _ bool) (nDst, nSrc int, _ error) {
+	for i, b := range src {
+		if nDst == len(dst) {
+			return nDst, i, transform.ErrShortDst
+		}
+		switch {
+		case b == '\r':
+			dst[nDst] = '\n'
+			nDst++
+		case b != '\n' || !l.afterCR:
+			dst[nDst] = b
+			nDst++
+		}
+		l.afterCR = b == '\r'
+	}
+	return nDst, len(src), nil
+}
