@@ -17,9 +17,8 @@ var (
 	// proposed. Deployed functions keep running.
 	ErrNoLeader = errdefs.New(errdefs.ErrNoLeader, "control plane has no leader")
 
-	// ErrOldFormat means that a data directory, a cluster or a joining machine has a format from before
-	// the first release. There is no migration, so create a new cluster.
-	ErrOldFormat = errdefs.New(errdefs.ErrConflict, "the data is from before the first release of Covey")
+	// ErrOldFormat means that another machine runs a build of an earlier data format, which cannot share a cluster with this one.
+	ErrOldFormat = errdefs.New(errdefs.ErrConflict, "runs a build of an earlier data format; stop all nodes, install the same build on each, and start them again")
 
 	// ErrRemoved means that the node was removed from the cluster and its ID is
 	// barred. Wipe its data directory and join again.

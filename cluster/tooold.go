@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/feature"
@@ -20,6 +21,8 @@ import (
 // If a newer build has run there last, the cluster may have begun to use its features while the
 // node was down. CheckBuild then asks the other members, for at most Timings.Raft.Dial. If none
 // answers, the node may start, or a whole cluster could never go back.
+//
+// It also asks them if the directory has an earlier format, and returns ErrOldFormat while one runs a build of that format.
 func CheckBuild(ctx context.Context, cfg Config) error {
 	dir := &dataDir{path: cfg.DataDir}
 	id, err := dir.identity()
@@ -31,7 +34,9 @@ func CheckBuild(ctx context.Context, cfg Config) error {
 		return err
 	}
 	self := view.Member(id.ID)
-	if self == nil || feature.Missing(self.Features, feature.Known()) == nil {
+	converts := id.Format < dirFormat
+	goesBack := self != nil && feature.Missing(self.Features, feature.Known()) != nil
+	if !converts && !goesBack {
 		return nil
 	}
 	creds, err := pki.OpenCredentials(dir.file(keysDir))
@@ -44,17 +49,32 @@ func CheckBuild(ctx context.Context, cfg Config) error {
 	asking.SetLimit(maxSeedMembers)
 	for _, peer := range dir.peers() {
 		asking.Go(func() error {
+			res := cfg.askMember(ctx, creds, peer)
+			if res.GetCertificate() == nil {
+				return nil
+			}
+			if converts {
+				return checkFormat("the node at "+peer.Peer, res.GetFormat())
+			}
 			// The cluster can use only what this node has announced, whatever a member claims.
 			unannounced := func(name string) bool { return !slices.Contains(self.Features, name) }
-			return state.CheckFeatures(slices.DeleteFunc(cfg.askFeatures(ctx, creds, peer), unannounced))
+			return state.CheckFeatures(slices.DeleteFunc(res.GetFeatures(), unannounced))
 		})
 	}
 	return asking.Wait()
 }
 
-// askFeatures returns the features in use according to a member, or nil if it does not answer.
+// checkFormat refuses a machine that cannot work with this one.
+func checkFormat(who string, format uint32) error {
+	if format < dirFormat {
+		return fmt.Errorf("%s %w", who, ErrOldFormat)
+	}
+	return nil
+}
+
+// askMember returns a member's format and the features in use, or nil if the member does not answer.
 // A renewal works even after a long absence, and changes nothing unless its result is stored.
-func (c *Config) askFeatures(ctx context.Context, creds *pki.Credentials, peer knownPeer) []string {
+func (c *Config) askMember(ctx context.Context, creds *pki.Credentials, peer knownPeer) *clusterpb.RenewResponse {
 	res, err := c.askRenewal(ctx, creds, peer.Peer, func(leaf *x509.Certificate) error {
 		node, err := creds.Identify(leaf)
 		if err == nil && node != peer.ID {
@@ -65,7 +85,7 @@ func (c *Config) askFeatures(ctx context.Context, creds *pki.Credentials, peer k
 	if err != nil {
 		c.Logger.Debug().Err(err).Str("peer", string(peer.ID)).Msg("failed to ask for the features in use")
 	}
-	return res.GetFeatures()
+	return res
 }
 
 // PeekState returns the state that a stopped node has applied. It changes nothing.

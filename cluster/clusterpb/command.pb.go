@@ -3587,7 +3587,7 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\vSetDraining\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\bdraining\x18\x02 \x01(\bR\bdraining\x12\x18\n" +
-	"\aleaving\x18\x03 \x01(\bR\aleaving\"\x95\x02\n" +
+	"\aleaving\x18\x03 \x01(\bR\aleaving\"\x9d\x02\n" +
 	"\x06Deploy\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x127\n" +
@@ -3596,7 +3596,7 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\x10expected_version\x18\x05 \x01(\x04R\x0fexpectedVersion\x124\n" +
 	"\x16expected_live_revision\x18d \x01(\x04R\x14expectedLiveRevision\x12\x17\n" +
 	"\x06staged\x18\x98\x02 \x01(\bR\x06staged\x12\x15\n" +
-	"\x05nonce\x18\x99\x02 \x01(\x04R\x05nonce\"\x9c\x02\n" +
+	"\x05nonce\x18\x99\x02 \x01(\x04R\x05nonceJ\x06\b\xd6\x03\x10\xd7\x03\"\x9c\x02\n" +
 	"\rCommitRelease\x123\n" +
 	"\arelease\x18\x01 \x01(\v2\x19.covey.cluster.v1.ReleaseR\arelease\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12 \n" +

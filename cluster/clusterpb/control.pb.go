@@ -264,7 +264,9 @@ type RenewResponse struct {
 	Authority [][]byte  `protobuf:"bytes,241,rep,name=authority,proto3" json:"authority,omitempty"`
 	Members   []*Member `protobuf:"bytes,242,rep,name=members,proto3" json:"members,omitempty"`
 	// The features in use.
-	Features      []string `protobuf:"bytes,243,rep,name=features,proto3" json:"features,omitempty"`
+	Features []string `protobuf:"bytes,243,rep,name=features,proto3" json:"features,omitempty"`
+	// See JoinResponse.
+	Format        uint32 `protobuf:"varint,244,opt,name=format,proto3" json:"format,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -332,6 +334,13 @@ func (x *RenewResponse) GetFeatures() []string {
 		return x.Features
 	}
 	return nil
+}
+
+func (x *RenewResponse) GetFormat() uint32 {
+	if x != nil {
+		return x.Format
+	}
+	return 0
 }
 
 // ProposeRequest carries a command for the log.
@@ -1632,13 +1641,14 @@ const file_cluster_clusterpb_control_proto_rawDesc = "" +
 	"\x06format\x18\a \x01(\rR\x06format\x12\x1d\n" +
 	"\tephemeral\x18\xc2\x03 \x01(\bR\tephemeral\" \n" +
 	"\fRenewRequest\x12\x10\n" +
-	"\x03csr\x18\x01 \x01(\fR\x03csr\"\xbd\x01\n" +
+	"\x03csr\x18\x01 \x01(\fR\x03csr\"\xd6\x01\n" +
 	"\rRenewResponse\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\fR\vcertificate\x12\x19\n" +
 	"\aremoval\x18\xf0\x01 \x01(\fR\aremoval\x12\x1d\n" +
 	"\tauthority\x18\xf1\x01 \x03(\fR\tauthority\x123\n" +
 	"\amembers\x18\xf2\x01 \x03(\v2\x18.covey.cluster.v1.MemberR\amembers\x12\x1b\n" +
-	"\bfeatures\x18\xf3\x01 \x03(\tR\bfeatures\"E\n" +
+	"\bfeatures\x18\xf3\x01 \x03(\tR\bfeatures\x12\x17\n" +
+	"\x06format\x18\xf4\x01 \x01(\rR\x06format\"E\n" +
 	"\x0eProposeRequest\x123\n" +
 	"\acommand\x18\x01 \x01(\v2\x19.covey.cluster.v1.CommandR\acommand\"C\n" +
 	"\x0fProposeResponse\x120\n" +

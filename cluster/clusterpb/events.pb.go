@@ -2249,7 +2249,7 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\x04from\"3\n" +
 	"\tSourceRef\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"\xaa\x01\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"\xb0\x01\n" +
 	"\bSchedule\x12\x1e\n" +
 	"\n" +
 	"expression\x18\x01 \x01(\tR\n" +
@@ -2259,7 +2259,7 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\amisfire\x18\x04 \x01(\tR\amisfire\x12\x1d\n" +
 	"\n" +
 	"no_overlap\x18\x05 \x01(\bR\tnoOverlap\x12\x14\n" +
-	"\x05input\x18\x06 \x01(\tR\x05input\"\xa8\x04\n" +
+	"\x05input\x18\x06 \x01(\tR\x05inputJ\x04\b\a\x10\b\"\xa8\x04\n" +
 	"\x05Route\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x12\n" +

@@ -3411,7 +3411,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\fNetworkRules\x12\x18\n" +
 	"\adefault\x18\x01 \x03(\tR\adefault\x12\x18\n" +
 	"\aceiling\x18\x02 \x03(\tR\aceiling\x12\x18\n" +
-	"\aprivate\x18\x03 \x03(\tR\aprivate\"\x81\x02\n" +
+	"\aprivate\x18\x03 \x03(\tR\aprivate\"\x89\x02\n" +
 	"\bArtifact\x12\x0e\n" +
 	"\x02os\x18\x01 \x01(\tR\x02os\x12\x12\n" +
 	"\x04arch\x18\x02 \x01(\tR\x04arch\x12\x16\n" +
@@ -3420,7 +3420,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\vinterpreter\x18\x05 \x01(\tR\vinterpreter\x12.\n" +
 	"\x05image\x18\xaa\x01 \x01(\v2\x17.covey.cluster.v1.ImageR\x05image\x12-\n" +
 	"\x05parts\x18\xfe\x03 \x03(\v2\x16.covey.cluster.v1.BlobR\x05parts\x12$\n" +
-	"\runpacked_size\x18\xb8\x03 \x01(\x04R\funpackedSize\"U\n" +
+	"\runpacked_size\x18\xb8\x03 \x01(\x04R\funpackedSizeJ\x06\b\xa2\x02\x10\xa3\x02\"U\n" +
 	"\x05Image\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12.\n" +
 	"\x06layers\x18\x02 \x03(\v2\x16.covey.cluster.v1.BlobR\x06layers\"W\n" +

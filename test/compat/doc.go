@@ -5,5 +5,5 @@
 // those. Its cluster.zip holds a real data directory and a backup, which today's code must open
 // and use. The keys in it protect nothing else.
 //
-// format-1.zip is such a file from before the first release. Today's code must refuse it, and leave it as it is.
+// format-1.zip is such a file of commit 3f49a358. None of these files is ever written again: a new format adds a folder.
 package compat

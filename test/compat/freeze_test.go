@@ -38,12 +38,11 @@ func TestIntegrationFreeze(t *testing.T) {
 	if !t.Run("write", func(t *testing.T) { writeCluster(t, path) }) {
 		return
 	}
-	useCluster(t, path)
+	useCluster(t, path, 2)
 	writeRecords(t, dir)
 	if *release != "" && !t.Failed() {
 		target := filepath.Join("testdata", *release)
-		must(t, os.RemoveAll(target))
-		must(t, os.CopyFS(target, os.DirFS(dir)))
+		must(t, os.CopyFS(target, os.DirFS(dir))) // it replaces no file
 	}
 }
 

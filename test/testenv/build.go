@@ -38,11 +38,12 @@ func Build(dir string, packages ...string) error {
 // OtherBuild runs a script that builds another version of Covey, and returns its path. The test's
 // package must be directly under test. Call it before t.Parallel, so that
 // the compiler does not starve other tests' clusters.
-func OtherBuild(t *testing.T, script string) string {
+func OtherBuild(t *testing.T, script string, variables ...string) string {
 	t.Helper()
 	Integration(t)
 	var progress bytes.Buffer
 	cmd := exec.CommandContext(t.Context(), "../../scripts/"+script)
+	cmd.Env = append(os.Environ(), variables...)
 	cmd.Stderr = &progress
 	path, err := cmd.Output()
 	if err != nil {

@@ -147,9 +147,6 @@ func readFormat(in *tar.Reader) error {
 	if found > format {
 		return fmt.Errorf("the backup has format %d, and this build reads up to %d; use the release that wrote it, or a later one", found, format)
 	}
-	if found < oldestFormat {
-		return fmt.Errorf("the backup has format %d, from before the first release, and this build needs format %d; use the build that wrote it", found, oldestFormat)
-	}
 	return nil
 }
 
