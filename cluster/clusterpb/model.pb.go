@@ -866,8 +866,10 @@ type VersionConfig struct {
 	MemoryIsDefault bool `protobuf:"varint,525,opt,name=memory_is_default,json=memoryIsDefault,proto3" json:"memory_is_default,omitempty"`
 	// The owner has set no timeout, so a map's call may take longer than timeout_ms.
 	TimeoutIsDefault bool `protobuf:"varint,526,opt,name=timeout_is_default,json=timeoutIsDefault,proto3" json:"timeout_is_default,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// If the command is a line of shell, a failed stage fails its pipeline. A deploy sets it if the command may have one.
+	Pipefail      bool `protobuf:"varint,527,opt,name=pipefail,proto3" json:"pipefail,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *VersionConfig) Reset() {
@@ -1267,6 +1269,13 @@ func (x *VersionConfig) GetMemoryIsDefault() bool {
 func (x *VersionConfig) GetTimeoutIsDefault() bool {
 	if x != nil {
 		return x.TimeoutIsDefault
+	}
+	return false
+}
+
+func (x *VersionConfig) GetPipefail() bool {
+	if x != nil {
+		return x.Pipefail
 	}
 	return false
 }
@@ -3427,7 +3436,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x04Blob\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12#\n" +
-	"\runpacked_size\x18\x03 \x01(\x04R\funpackedSize\"\xeb\x10\n" +
+	"\runpacked_size\x18\x03 \x01(\x04R\funpackedSize\"\x88\x11\n" +
 	"\rVersionConfig\x12\x18\n" +
 	"\aruntime\x18\x01 \x01(\tR\aruntime\x12\x12\n" +
 	"\x04base\x18\x16 \x01(\tR\x04base\x12\x18\n" +
@@ -3491,7 +3500,8 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x0ekeyed_handlers\x18\x8b\x04 \x03(\tR\rkeyedHandlers\x12*\n" +
 	"\x10keyless_handlers\x18\x8c\x04 \x03(\tR\x0fkeylessHandlers\x12+\n" +
 	"\x11memory_is_default\x18\x8d\x04 \x01(\bR\x0fmemoryIsDefault\x12-\n" +
-	"\x12timeout_is_default\x18\x8e\x04 \x01(\bR\x10timeoutIsDefault\x1a9\n" +
+	"\x12timeout_is_default\x18\x8e\x04 \x01(\bR\x10timeoutIsDefault\x12\x1b\n" +
+	"\bpipefail\x18\x8f\x04 \x01(\bR\bpipefail\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +

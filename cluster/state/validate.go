@@ -94,6 +94,7 @@ func WithDefaults(cfg *clusterpb.VersionConfig) *clusterpb.VersionConfig {
 	}
 	c.MemoryIsDefault = c.MemoryIsDefault || c.MemoryBytes == 0
 	c.TimeoutIsDefault = c.TimeoutIsDefault || c.TimeoutMs == 0
+	c.Pipefail = c.Runtime == runtimeinfo.Exec && strings.Contains(c.Command, "|")
 	if c.Preload {
 		c.MemoryBytes = orDefault(c.MemoryBytes, PreloadMemory)
 		c.Concurrency = orDefault(c.Concurrency, PreloadConcurrency)

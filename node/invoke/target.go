@@ -162,7 +162,7 @@ func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor
 		Key:            KeyOf(ver.Key),
 		Runtime:        c.GetRuntime(),
 		Handler:        cmp.Or(c.GetCommand(), c.GetHandler()),
-		Stdio:          stdio.Options{InitRun: c.GetInitRun(), StreamOutput: c.GetStreamOutput(), OutputType: c.GetOutputType()},
+		Stdio:          stdio.Options{InitRun: c.GetInitRun(), StreamOutput: c.GetStreamOutput(), OutputType: c.GetOutputType(), Pipefail: c.GetPipefail()},
 		Digest:         artifact.GetDigest(),
 		Image:          artifact.GetImage() != nil,
 		Parts:          state.PartDigests(artifact),

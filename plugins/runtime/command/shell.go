@@ -10,6 +10,7 @@ import (
 
 	"mvdan.cc/sh/v3/syntax"
 
+	"github.com/covey-dev/covey/plugins/runtime/stdio"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
@@ -29,12 +30,20 @@ func isShellLine(setup *runtimesdk.Setup) bool {
 	return err == nil && len(entries) == 0 && setup.Handler != ""
 }
 
-// parseLine returns the program for a line of shell. A syntax error thus fails the deploy.
-func parseLine(setup *runtimesdk.Setup) (*executable, error) {
+// parseLine sets the program for a line of shell. A syntax error thus fails the deploy.
+func (h *host) parseLine(setup *runtimesdk.Setup) (err error) {
 	if out, err := exec.Command(shellPath, "-n", "-c", setup.Handler).CombinedOutput(); err != nil {
-		return nil, covey.Errorf("BadHandler", "command %q: %s (%v)", setup.Handler, bytes.TrimSpace(out), err)
+		return covey.Errorf("BadHandler", "command %q: %s (%v)", setup.Handler, bytes.TrimSpace(out), err)
 	}
-	return &executable{path: shellPath, args: []string{"sh", "-c", setup.Handler, "sh"}, dir: setup.Code}, nil
+	script := setup.Handler
+	if setup.Env.Get(stdio.EnvPipefail) != "" {
+		if h.pipefail, err = withPipefail(script); err != nil {
+			return covey.Errorf("BadHandler", "command %q: %v; put it into a script, and deploy that file", setup.Handler, err)
+		}
+		script = h.pipefail.script
+	}
+	h.program = &executable{path: shellPath, args: []string{"sh", "-c", script, "sh"}, dir: setup.Code}
+	return nil
 }
 
 // prepareLine returns the program for one call. $1 is the input's path, or else a payload that is one line of text.
@@ -70,7 +79,7 @@ func (h *host) prepareLine(w *workspace, r *run, path string) (*executable, erro
 }
 
 // needsArgument reports whether the shell would expand the line's own $1, and the line gives it no default. Running
-// the line with `set -u` would not tell, because a pipeline hides the failure.
+// the line with `set -u` would not tell, because a command substitution hides the failure.
 func needsArgument(line string) bool {
 	program, err := syntax.NewParser().Parse(strings.NewReader(line), "")
 	if err != nil {

@@ -97,7 +97,7 @@ func Base(own []string, s *runtimesdk.Setup) []string {
 		env = append(env, v)
 	}
 	for _, a := range s.Env {
-		if !slices.Contains([]string{EnvInitRun, EnvStreamOutput, EnvOutputType}, a.Name) {
+		if !slices.Contains([]string{EnvInitRun, EnvStreamOutput, EnvOutputType, EnvPipefail}, a.Name) {
 			env = append(env, a.Name+"="+a.Value)
 		}
 	}

@@ -7,6 +7,7 @@ const (
 	EnvInitRun      = "COVEY_INIT_RUN"
 	EnvStreamOutput = "COVEY_STREAM_OUTPUT"
 	EnvOutputType   = "COVEY_OUTPUT_TYPE"
+	EnvPipefail     = "COVEY_PIPEFAIL"
 )
 
 // Options are the settings of a function whose program runs once for each call.
@@ -17,6 +18,8 @@ type Options struct {
 	StreamOutput bool
 	// OutputType is the content type of the output, or empty.
 	OutputType string
+	// Pipefail makes a failed stage fail its pipeline, in a line of shell.
+	Pipefail bool
 }
 
 // Variables returns the options that are set.
@@ -29,6 +32,9 @@ func (o Options) Variables() (env frame.Attributes) {
 	}
 	if o.OutputType != "" {
 		env = append(env, frame.Attribute{Name: EnvOutputType, Value: o.OutputType})
+	}
+	if o.Pipefail {
+		env = append(env, frame.Attribute{Name: EnvPipefail, Value: "1"})
 	}
 	return env
 }

@@ -1,0 +1,89 @@
+package command
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	covey "github.com/covey-dev/covey/plugins/sdk/go"
+)
+
+func TestAFailedStageFailsItsPipeline(t *testing.T) {
+	t.Parallel()
+	shells := []string{shellPath}
+	if bash, err := exec.LookPath("bash"); err == nil { // it is /bin/sh on Fedora
+		shells = append(shells, bash)
+	}
+	for _, c := range []struct {
+		line, output string
+		status       int
+		blames       string
+	}{
+		{`cat | tr a-z A-Z | cat`, "IN\n", 0, ""},
+		{`(echo a; exit 3) | cat`, "a\n", 3, "exit 3 )` exited with 3"},
+		{`no-such-program "$1" | sort`, "", 127, "`no-such-program \"$1\"` exited with 127"},
+		{`false | cat | cat`, "", 1, "`false` exited with 1"},
+		{`true | false | cat`, "", 1, "`false` exited with 1"},
+		{`exit 3 | exit 65`, "", 65, "`exit 3` exited with 3; the pipeline's stage `exit 65`"},
+		{`exec false | cat`, "", 1, "exec false"},
+		{`grep x | wc -l`, "0\n", 1, "write `{ grep x || [ $? = 1 ]; }`"},
+		{`{ grep x || [ $? = 1 ]; } | wc -l`, "0\n", 0, ""},
+		{`yes | head -n 1`, "y\n", 0, ""},
+		{`yes | cat | head -n 1`, "y\n", 0, ""},
+		{`while echo y; do :; done | head -n 1`, "y\n", 0, ""},
+		{`true | sh -c 'kill -PIPE $$'`, "", 141, "exited with 141"},
+		{`sh -c 'kill -KILL $$' | cat`, "", 137, "exited with 137"},
+		{`false | cat || echo caught`, "caught\n", 0, ""},
+		{`false | cat || exit 4`, "", 4, ""},
+		{`if false | cat; then echo yes; else echo no; fi`, "no\n", 0, ""},
+		{`! false | cat`, "", 0, ""},
+		{`false | cat && echo on`, "", 1, "`false`"},
+		{`n=$(false | wc -l) && echo "$n"`, "", 1, "`false`"},
+		{"echo \"`echo a | tr a b` $(echo c | tr c d)\"", "b d\n", 0, ""},
+		{`{ false | cat; } | cat`, "", 1, "`{ false | cat; }`"},
+		{`set -eu; false | cat; echo on`, "", 1, "`false`"},
+		{`set -eu; { false; echo on; } | cat`, "", 1, "exited with 1"},
+		{`set -eu; echo a | false || echo caught; echo b | cat`, "caught\nb\n", 0, ""},
+		{`(exit 7); echo $? | cat`, "7\n", 0, ""},
+		{`echo "$# $1" | cat; f() { echo "$1" | cat; }; f other`, "1 a b\nother\n", 0, ""},
+		{`IFS=,; x=1; echo "$x" | cat`, "1\n", 0, ""},
+		{"cat <<E | tr a b # note\na $(echo a | cat)\nE\necho end", "b b\nend\n", 0, ""},
+		{"cat <<E; echo c | cat\na\nE", "a\nc\n", 0, ""},
+		{`for x in 1 2; do echo $x | cat >$x & done; wait; cat 1 2`, "1\n2\n", 0, ""},
+		{`exec 9>nine 8>eight; echo a | cat >&9; echo b | cat >&8; cat nine eight`, "a\nb\n", 0, ""},
+		{`case a in a|b) echo 'x | y' | cat;; esac`, "x | y\n", 0, ""},
+		{`echo a | cat >file; cat file`, "a\n", 0, ""},
+		{`trap 'echo bye' EXIT; echo a | cat`, "a\nbye\n", 0, ""},
+	} {
+		line, err := withPipefail(c.line)
+		if err != nil {
+			t.Errorf("%s: %v", c.line, err)
+			continue
+		}
+		for _, shell := range shells {
+			record := filepath.Join(t.TempDir(), "stages")
+			cmd := exec.Command(shell, "-c", line.script, "sh", "a b")
+			cmd.Args[0] = "sh"
+			cmd.Dir = t.TempDir()
+			cmd.Env = append(os.Environ(), envStages+"="+record)
+			cmd.Stdin = strings.NewReader("in\n")
+			output, _ := cmd.Output() // the status is checked
+			failure := &covey.Error{ExitCode: cmd.ProcessState.ExitCode()}
+			line.blame(failure, record)
+			blamed := strings.Contains(failure.Message, c.blames) && (failure.Message == "") == (c.blames == "")
+			if string(output) != c.output || failure.ExitCode != c.status || !blamed {
+				t.Errorf("%s in %s: got %q and status %d%s", c.line, shell, output, failure.ExitCode, failure.Message)
+			}
+		}
+	}
+}
+
+func TestALineWithoutAPipelineStaysAsItIs(t *testing.T) {
+	t.Parallel()
+	const text = `awk '/a|b/'  "$1" || true # sort | uniq`
+	if line, err := withPipefail(text); err != nil || line.script != text {
+		t.Errorf("got %+v, %v", line, err)
+	}
+}
