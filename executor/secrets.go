@@ -10,6 +10,7 @@ import (
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/redact"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -19,6 +20,8 @@ type Secrets struct {
 	Env map[string]string
 	// Files holds the content of files, by the variable that gets the file's path.
 	Files map[string][]byte
+	// Masker hides the values of secrets in the instance's errors and logs. It may be nil.
+	Masker *redact.Masker
 	// Revision is the Spec.Revision that the values belong to.
 	Revision uint64
 }
@@ -162,11 +165,19 @@ func (in *instance) unseal() (err error) {
 	in.secrets = Secrets{Env: in.spec.Env, Revision: in.spec.Revision}
 	if unseal := in.p.e.cfg.Unseal; unseal != nil {
 		in.secrets, err = unseal(in.ctx, in.spec)
+		in.log.Mask(in.secrets.Masker)
 	}
 	if err != nil && !errors.Is(err, ErrSecrets) {
 		return fmt.Errorf("%w: %v", errSealed, err) //nolint:errorlint // Only errSealed may classify it.
 	}
 	return err
+}
+
+// maskSecrets hides the instance's secrets in the parts of an error that the function has written.
+func (in *instance) maskSecrets(texts ...*string) {
+	for _, text := range texts {
+		*text = in.secrets.Masker.Text(*text)
+	}
 }
 
 // stageSecrets puts the instance's secret files in memory until release, and adds their paths to

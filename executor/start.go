@@ -290,7 +290,7 @@ func (in *instance) startFailed(err error) error {
 	p := in.p
 	// The reason comes from the function and is sent to other nodes, so it must be
 	// valid UTF-8.
-	cause := &StartError{Key: p.key, Reason: strings.ToValidUTF8(err.Error(), "\uFFFD"), Log: in.log.Tail(), Ports: in.ports, Err: err}
+	cause := &StartError{Key: p.key, Reason: strings.ToValidUTF8(in.secrets.Masker.Text(err.Error()), "\uFFFD"), Log: in.log.Tail(), Ports: in.ports, Err: err}
 	cause.StillBusy = errors.Is(err, errStillBusy)
 	if _, died := errors.AsType[*plugins.ExitError](err); died && in.exit != nil {
 		cause.Reason = in.exit.Error()
@@ -305,6 +305,7 @@ func (in *instance) startFailed(err error) error {
 	}
 	message := "start failed: " + cause.Reason
 	if initErr, ok := errors.AsType[*plugins.InitError](err); ok {
+		in.maskSecrets(&initErr.Type, &initErr.Message, &initErr.Stack)
 		cause.Type = strings.ToValidUTF8(initErr.Type[:min(len(initErr.Type), maxErrorType)], "\uFFFD")
 		cause.Reason = strings.ToValidUTF8(initErr.Type+": "+initErr.Message, "\uFFFD")
 		stack := strings.ToValidUTF8(initErr.Stack, "\uFFFD")
@@ -335,7 +336,8 @@ func (in *instance) startFailed(err error) error {
 	if !until.IsZero() {
 		event = event.Time("next_start", until)
 	}
-	event.Str("function", p.key.String()).Str("instance", in.id).Int("failures", failures).Err(err).Msg("instance failed to start")
+	event.Str("function", p.key.String()).Str("instance", in.id).Int("failures", failures).
+		Err(errors.New(in.secrets.Masker.Text(err.Error()))).Msg("instance failed to start")
 	return cause
 }
 

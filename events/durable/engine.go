@@ -22,6 +22,7 @@ import (
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/redact"
 )
 
 // maxReason is Lambda's limit on the reason for a pause or a resumption.
@@ -51,7 +52,7 @@ type Control interface {
 	Submit(ctx context.Context, command *clusterpb.Command) error
 }
 
-// Config configures an Engine. All fields except Span and Budget are required.
+// Config configures an Engine. All fields except Span, Masker and Budget are required.
 type Config struct {
 	Broker  Broker
 	Blobs   Blobs
@@ -67,6 +68,8 @@ type Config struct {
 	Renew func(requestID string)
 	// Span exports a span that has ended, and returns its W3C traceparent. It must not block.
 	Span func(Span) (traceparent string)
+	// Masker returns what hides a version's secrets in the errors that are recorded, or nil.
+	Masker func(context.Context, *state.Version) *redact.Masker
 	// MaxBody is the largest input and response of a function, in bytes.
 	MaxBody int64
 	Budget  *budget.Budget
@@ -143,6 +146,7 @@ func (e *Engine) Checkpoint(ctx context.Context, ref Ref, q *Checkpoint) (news P
 		if noRoom != nil || e.stopping.Err() != nil {
 			c.yield(c.head.GetInvocation().GetRequestId())
 		}
+		e.maskUpdates(ctx, c.head, q)
 		seen, err = c.checkpoint(q, resolve)
 		if inv := c.head.Invocation; inv != nil && errors.Is(noRoom, events.ErrOverdrawn) {
 			inv.Revoked = true // its steps may overlap forever

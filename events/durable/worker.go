@@ -154,6 +154,7 @@ func (w *worker) invoke(ctx context.Context) error {
 	} else if json.Unmarshal(r.body, &out) != nil {
 		out = output{}
 	}
+	w.mask(ctx, h, out.Error)
 	return w.record(ctx, func(c *change) error {
 		err := c.complete(lease, w.requestID, out, failure)
 		c.settle.FailedOn = r.node

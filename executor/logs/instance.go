@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/covey-dev/covey/internal/redact"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -41,6 +42,7 @@ type Instance struct {
 	source   Source
 	instance string
 	filter   Filter // may be nil
+	masker   atomic.Pointer[redact.Masker]
 
 	calls roster
 	// turn keeps a call from beginning while the output of earlier ones is read.
@@ -65,6 +67,9 @@ func (s *Store) Instance(source Source, id string) *Instance {
 	l.into.Store(s.logOf(source))
 	return l
 }
+
+// Mask hides secrets in all lines from now on. m may be nil.
+func (l *Instance) Mask(m *redact.Masker) { l.masker.Store(m) }
 
 // logOf returns the log that a version writes to.
 func (s *Store) logOf(source Source) *functionLog {
@@ -178,7 +183,7 @@ func (l *Instance) Platform(message string) {
 // Notice is Platform for a message that the function can provoke, so the rate limit applies.
 func (l *Instance) Notice(message string) {
 	if l.into.Load().admit(len(message), 1) {
-		l.keepTail(message) // it may be why the start fails
+		l.keepTail(l.masker.Load().Text(message)) // it may be why the start fails
 		l.Platform(message)
 	}
 }
@@ -218,7 +223,8 @@ func (l *Instance) CallError(requestID, message string) {
 func (l *Instance) line(stream, message string) Line {
 	owner, _ := l.calls.current()
 	return Line{
-		Time: l.into.Load().s.clock.Now().UTC(), Version: l.source.Version, Instance: l.instance, RequestID: owner, Stream: stream, Message: message,
+		Time: l.into.Load().s.clock.Now().UTC(), Version: l.source.Version, Instance: l.instance, RequestID: owner, Stream: stream,
+		Message: l.masker.Load().Text(message),
 	}
 }
 
@@ -226,15 +232,18 @@ func (l *Instance) line(stream, message string) Line {
 func (l *Instance) parse(stream string, raw [][]byte) []Line {
 	lines := make([]Line, 0, len(raw))
 	_, used := l.calls.current()
+	masker := l.masker.Load()
 	for _, b := range raw {
 		line := l.line(stream, "")
 		parsed := plugins.ParseLogLine(b, line.Time)
 		line.Level = parsed.Level
-		line.Message = strings.ToValidUTF8(parsed.Message, "\uFFFD")
+		line.Message = parsed.Message
 		line.Fields = parsed.Fields
 		if l.filter != nil && !l.filter(&line) {
 			continue
 		}
+		line.Message = strings.ToValidUTF8(masker.Text(line.Message), "\uFFFD")
+		line.Fields = masker.JSON(line.Fields)
 		if !used {
 			l.keepTail(line.Message)
 		}
@@ -441,8 +450,8 @@ func (o *output) splitLinesLocked(b []byte) {
 			if len(text) < maxLine {
 				break
 			}
-			n = maxLine
-			next = maxLine
+			n = o.l.masker.Load().Boundary(text, maxLine)
+			next = n
 		}
 		line := bytes.TrimSuffix(text[:n], []byte("\r"))
 		text = text[next:]

@@ -19,6 +19,7 @@ import (
 	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/internal/redact"
 	"github.com/covey-dev/covey/node/auth"
 )
 
@@ -171,11 +172,14 @@ func (s *Store) Open(ctx context.Context, v *state.Version, needs Needs) (out ex
 	}
 	out.Files = map[string][]byte{}
 	out.Revision = view.SecretsRevision(v)
+	var values [][]byte
 	for _, ref := range state.SecretRefs(v.Config) {
 		if !needs.Secret(ref) {
 			continue
 		}
-		switch _, value, err := s.value(ctx, view, v.Key.App, ref.Name); {
+		_, value, err := s.value(ctx, view, v.Key.App, ref.Name)
+		values = append(values, value)
+		switch {
 		case err != nil:
 			return out, err
 		case ref.File:
@@ -186,7 +190,21 @@ func (s *Store) Open(ctx context.Context, v *state.Version, needs Needs) (out ex
 			out.Env[ref.Variable] = string(value)
 		}
 	}
+	if needs.All { // an instance is about to start
+		out.Masker = redact.New(values...)
+	}
 	return out, nil
+}
+
+// Masker returns what hides a version's secrets in its errors and logs, or nil. It leaves out any that cannot be opened.
+func (s *Store) Masker(ctx context.Context, v *state.Version) *redact.Masker {
+	var values [][]byte
+	for _, ref := range state.SecretRefs(v.Config) {
+		if _, value, err := s.value(ctx, s.View(), v.Key.App, ref.Name); err == nil {
+			values = append(values, value)
+		}
+	}
+	return redact.New(values...)
 }
 
 // Prefetch opens the values that a node needs, and forgets all others. It stops at the first
