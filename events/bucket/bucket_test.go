@@ -20,6 +20,7 @@ import (
 	"github.com/covey-dev/covey/events/bucket/buckettest"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 var pictures = bucket.Bucket{App: "default", Name: "pictures"}
@@ -281,4 +282,42 @@ func TestListingsMatchNaiveListing(t *testing.T) {
 			rt.Fatalf("got %q, want %q", got, want)
 		}
 	})
+}
+
+func TestNoWriteSucceedsWhileItsBucketIsRemoved(t *testing.T) {
+	t.Parallel()
+	f, ctx := newFixture(t), t.Context()
+	put := func() error {
+		_, err := f.Put(ctx, pictures, "a", strings.NewReader("x"), bucket.WriteOptions{})
+		return err
+	}
+	inUse := errdefs.New(errdefs.ErrConflict, "in use")
+	removals := 0
+	removeWith := func(result error) error {
+		return f.RemoveIfEmpty(ctx, pictures, func(context.Context) error {
+			removals++
+			if err := put(); !errors.Is(err, bucket.ErrClosed) {
+				t.Errorf("a write after the check got %v", err)
+			}
+			return result
+		})
+	}
+	if err := removeWith(inUse); !errors.Is(err, inUse) {
+		t.Fatal(err)
+	}
+	if err := put(); err != nil {
+		t.Fatalf("after a refused removal: %v", err)
+	}
+	if err := removeWith(nil); !errors.Is(err, bucket.ErrNotEmpty) || removals != 1 {
+		t.Fatalf("a bucket with an object: %v, after %d removals", err, removals)
+	}
+	if err := f.Delete(ctx, pictures, "a"); err != nil {
+		t.Fatal(err)
+	}
+	if err := removeWith(context.DeadlineExceeded); !errors.Is(err, context.DeadlineExceeded) {
+		t.Fatal(err)
+	}
+	if err := put(); !errors.Is(err, bucket.ErrClosed) {
+		t.Errorf("after a removal that may still commit: %v", err)
+	}
 }

@@ -64,7 +64,7 @@ func (s *Store) Put(ctx context.Context, in Bucket, key string, body io.Reader, 
 }
 
 // Prepare stores an object's data, and returns the write that creates the object and its change record.
-// The caller must commit it before the [events.Write] in ctx ends. A content type that S3 would refuse is omitted.
+// The caller must commit it with [StillOpen], before the [events.Write] in ctx ends. A content type that S3 would refuse is omitted.
 func (s *Store) Prepare(ctx context.Context, in Bucket, key string, body io.Reader, contentType string) (*eventspb.Object, *eventspb.Put, error) {
 	w := WriteOptions{Headers: map[string]string{"Content-Type": contentType}}
 	if contentType == "" || strings.ContainsFunc(contentType, unicode.IsControl) || w.check() != nil {
@@ -174,7 +174,12 @@ func (s *Store) commit(ctx context.Context, in Bucket, key string, o *eventspb.O
 		return nil, err
 	}
 	txn.Puts = append(txn.Puts, put)
+	open := len(txn.GetConditions())
+	txn.Conditions = append(txn.Conditions, StillOpen(in.StoredName()))
 	outcome, err := s.commitIf(ctx, in, key, condition, txn)
+	if failed, ok := errors.AsType[*events.ConditionError](err); ok && failed.Index == open {
+		return nil, ErrClosed
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -163,12 +163,3 @@ func (s *Store) Delete(ctx context.Context, in Bucket, keys ...string) error {
 	}
 	return nil
 }
-
-// Empty reports whether a bucket has no objects. Unfinished uploads do not count.
-func (s *Store) Empty(ctx context.Context, in Bucket) (bool, error) {
-	page, err := s.items.Range(ctx, &eventspb.RangeRequest{Keyspace: in.StoredName(), Max: 1, KeysOnly: true})
-	if err != nil {
-		return false, fmt.Errorf("check whether bucket is empty: %w", err)
-	}
-	return len(page.GetItems()) == 0, nil
-}

@@ -149,7 +149,7 @@ func TestInvalidUploadRequestsAreRejected(t *testing.T) {
 	if left, err := f.Uploads(t.Context(), pictures, ""); err != nil || len(left) != 0 {
 		t.Errorf("left: %v, %v", left, err)
 	}
-	if empty, err := f.Empty(t.Context(), pictures); err != nil || !empty {
+	if err := f.RemoveIfEmpty(t.Context(), pictures, func(context.Context) error { return nil }); err != nil {
 		t.Errorf("the bucket is not empty: %v", err)
 	}
 	if err := f.Abort(t.Context(), pictures, u); !errors.Is(err, bucket.ErrNoUpload) {

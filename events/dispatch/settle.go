@@ -3,6 +3,7 @@ package dispatch
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/blob"
@@ -92,6 +93,7 @@ func (d *Dispatcher) commit(ctx context.Context, all []settlement) error {
 		}
 		txn.Appends = append(txn.Appends, c.appends...)
 		txn.Puts = append(txn.Puts, c.puts...)
+		txn.Conditions = append(txn.Conditions, c.conditions...)
 		if c.cause != nil { // only an asynchronous call has one, and it is alone in its batch
 			txn.Cause = c.cause
 		}
@@ -129,6 +131,9 @@ func (d *Dispatcher) apply(ctx context.Context, txn *eventspb.Txn, all []settlem
 		return d.cfg.Log.Settle(ctx, txn.GetSettles()...)
 	}
 	_, err := d.cfg.Store.Commit(ctx, txn)
+	if errors.As(err, new(*events.ConditionError)) {
+		return fmt.Errorf("store the output in its bucket: %w", events.ErrDeleted)
+	}
 	return err
 }
 

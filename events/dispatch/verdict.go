@@ -13,6 +13,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/internal/backoff"
@@ -24,6 +25,8 @@ type settlement struct {
 	settle  *eventspb.Settle
 	appends []*eventspb.Append
 	puts    []*eventspb.Put
+	// conditions guard the puts.
+	conditions []*eventspb.Condition
 	// moved is the element of appends that takes the event to the rule's DeadLetter, or nil.
 	moved *eventspb.Append
 	// cause is set if puts has the call's output, for whose event it is.
@@ -215,6 +218,7 @@ func (b *batch) followUp(ctx context.Context, c *settlement, t *eventspb.Deliver
 		c.puts = append(c.puts, put)
 		if a := o.response; a != nil && a.stored != nil && a.stored.output != nil {
 			c.puts = append(c.puts, a.stored.output)
+			c.conditions = append(c.conditions, bucket.StillOpen(a.stored.output.GetKeyspace()))
 			c.cause = causeOf(t.GetMessage())
 		}
 	}

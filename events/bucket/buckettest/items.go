@@ -60,6 +60,8 @@ func (s *Items) Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcom
 			ok = item.GetRevision() == test.Revision
 		case *eventspb.Condition_Exists:
 			ok = (item != nil) == test.Exists
+		case *eventspb.Condition_Fewer:
+			ok = uint64(len(s.keyspaces[c.GetKeyspace()])) < test.Fewer
 		case *eventspb.Condition_Below:
 			ok = item == nil || bytes.Compare(item.GetValue(), test.Below) < 0
 		}

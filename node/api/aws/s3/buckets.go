@@ -2,6 +2,7 @@ package s3
 
 import (
 	"bytes"
+	"context"
 	"encoding/xml"
 	"io"
 	"net/http"
@@ -78,15 +79,9 @@ func (c *call) headBucket() error {
 }
 
 func (c *call) deleteBucket() error {
-	empty, err := c.cfg.Objects.Empty(c.ctx(), c.at)
-	if err != nil {
-		return err
-	}
-	if !empty {
-		return errNotEmpty
-	}
 	// The leader drops the unfinished uploads and the change records; see trigger.Syncer.
-	if err := c.cfg.Buckets.Delete(c.ctx(), c.at); err != nil {
+	remove := func(ctx context.Context) error { return c.cfg.Buckets.Delete(ctx, c.at) }
+	if err := c.cfg.Objects.RemoveIfEmpty(c.ctx(), c.at, remove); err != nil {
 		return err
 	}
 	return c.empty(http.StatusNoContent)

@@ -30,7 +30,7 @@ var (
 	// ErrUnavailable means that the control plane cannot serve the request.
 	ErrUnavailable = errors.New("the cluster is unavailable")
 	// ErrInUse means that the bucket still has triggers.
-	ErrInUse = errors.New("the bucket has triggers; delete them first")
+	ErrInUse = errdefs.New(errdefs.ErrConflict, "the bucket has triggers; delete them first")
 )
 
 // apiError is an S3 error response.
@@ -54,7 +54,6 @@ func notImplemented(what string) error {
 var (
 	errMethod      = refuse(http.StatusMethodNotAllowed, "MethodNotAllowed", "The specified method is not allowed against this resource.")
 	errNoBucket    = refuse(http.StatusNotFound, "NoSuchBucket", "The specified bucket does not exist.")
-	errNotEmpty    = refuse(http.StatusConflict, "BucketNotEmpty", "The bucket you tried to delete is not empty.")
 	errACL         = refuse(http.StatusBadRequest, "AccessControlListNotSupported", "ACLs are not supported. Use access keys to control access.")
 	errXML         = refuse(http.StatusBadRequest, "MalformedXML", "The XML you provided was not well-formed or did not validate against our published schema.")
 	errRange       = refuse(http.StatusRequestedRangeNotSatisfiable, "InvalidRange", "The requested range is not satisfiable.")
@@ -81,6 +80,8 @@ var errorMappings = []struct {
 	{errdefs.ErrTooLarge, http.StatusBadRequest, "EntityTooLarge"},
 	{bucket.ErrPrecondition, http.StatusPreconditionFailed, "PreconditionFailed"},
 	{bucket.ErrConflict, http.StatusConflict, "ConditionalRequestConflict"},
+	{bucket.ErrNotEmpty, http.StatusConflict, "BucketNotEmpty"},
+	{bucket.ErrClosed, http.StatusConflict, "OperationAborted"},
 	{ErrBucketExists, http.StatusConflict, "BucketAlreadyOwnedByYou"},
 	{ErrBucketName, http.StatusBadRequest, "InvalidBucketName"},
 	{ErrInUse, http.StatusConflict, "OperationAborted"},
