@@ -94,6 +94,12 @@ func ResponseTooLarge(limit int64) *FunctionError {
 // TooLarge reports whether the response exceeded a limit, so that a retry would not help. It is false for a nil error.
 func (e *FunctionError) TooLarge() bool { return e != nil && e.Type == frame.ErrorResponseTooLarge }
 
+// Finished reports whether the handler has done its work, and only its result is unusable. It is false for a nil error.
+func (e *FunctionError) Finished() bool {
+	const inLambda = "Runtime.MarshalError"
+	return e != nil && slices.Contains([]string{frame.ErrorResponseTooLarge, frame.ErrorBadResult, inLambda}, e.Type)
+}
+
 // InitError means that the instance failed to initialise, so no call started.
 type InitError struct {
 	Type, Message, Stack string

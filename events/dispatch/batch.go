@@ -136,7 +136,7 @@ func (b *batch) unfinished(i int) bool {
 }
 
 // deliver invokes the function with the given tasks, halving the batch if it is too
-// large for one call. If a batch fails for good, each event gets a call of its own.
+// large for one call. If a batch gets a final error, each event gets a call of its own, to find the one that causes it.
 func (b *batch) deliver(ctx context.Context, indexes []int) {
 	indexes = b.holdBack(indexes)
 	if len(indexes) == 0 {
@@ -173,9 +173,10 @@ func (b *batch) deliver(ctx context.Context, indexes []int) {
 		b.deliver(ctx, indexes[half:])
 		return
 	}
-	noRetry := o.kind == permanent || o.kind == failed && b.rule.Retry.Attempts == 1
 	o.shared = len(indexes) > 1
-	if o.shared && noRetry {
+	finished := o.response != nil && o.response.failure.Finished()
+	mayRepeat := b.rule.Retry.Attempts != 1 && !finished
+	if o.shared && o.kind == permanent && mayRepeat {
 		// There is no time limit, because held-back events would be redelivered as a batch and fail again.
 		b.deliverInTurn(ctx, slices.Collect(slices.Chunk(indexes, 1)), math.MaxInt64)
 		return

@@ -287,3 +287,38 @@ func TestFailedMessageWaitsAsLongAsItAsks(t *testing.T) {
 		}
 	})
 }
+
+func TestABatchIsDividedOnlyIfItsEventsMayRunAgain(t *testing.T) {
+	for name, c := range map[string]struct {
+		attempts int
+		failure  plugins.FunctionError
+		calls    int
+	}{
+		"a final error":                 {3, plugins.FunctionError{Type: "Declined", Final: true}, 4},
+		"one attempt":                   {1, plugins.FunctionError{Type: "Declined"}, 1},
+		"one attempt and a final error": {1, plugins.FunctionError{Type: "Declined", Final: true}, 1},
+		"an unencodable result":         {3, plugins.FunctionError{Type: frame.ErrorBadResult, Final: true}, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(t *testing.T, b *fixture) {
+				calls := 0
+				b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
+					calls++
+					return &plugins.Result{FunctionError: &c.failure}, nil
+				}
+				b.batches(t, func(r *Rule) { r.Retry.Attempts = c.attempts })
+				time.Sleep(time.Hour)
+				synctest.Wait()
+				left := b.left(queueQ)
+				if calls != c.calls || len(left) != 3 {
+					t.Fatalf("%d calls have left %v", calls, left)
+				}
+				for _, m := range left {
+					if m.GetState() != eventspb.State_STATE_DEAD || !strings.Contains(m.GetReason(), c.failure.Type) {
+						t.Errorf("want a dead letter, got %v", m)
+					}
+				}
+			})
+		})
+	}
+}

@@ -148,7 +148,7 @@ func TestOnlyAnEventsOwnFailureDeadLettersIt(t *testing.T) {
 		"retry":                 {2, 3, 0, failure, nil, "a b", "done retry release"},
 		"last retry":            {3, 3, 0, failure, nil, "a b c", "done dead done"},
 		"crash":                 {3, 3, 0, nil, errors.New("the instance exited"), "a b c", "done dead done"},
-		"only attempt":          {1, 1, 0, failure, nil, "abc a b c", "done dead done"},
+		"only attempt":          {1, 1, 0, failure, nil, "abc", "dead dead dead"},
 		"rejection":             {1, 3, 0, rejection, nil, "abc a b c", "done dead done"},
 		"redirect":              {1, 3, 0, redirect, nil, "abc a b c", "done dead done"},
 		"old backlog":           {1, 3, year, failure, nil, "abc", "retry retry retry"},

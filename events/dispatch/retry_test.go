@@ -33,6 +33,8 @@ func TestAttemptsDependOnHowACallFails(t *testing.T) {
 		"too long a delay":      {failures{raised(plugins.FunctionError{Type: "Later", RetryAfter: 8 * time.Hour})}, 1, 0, 0, false},
 		"errors and timeouts":   {failures{returned, timedOut}, 6, 0, time.Hour, false},
 		"a final error":         {failures{raised(plugins.FunctionError{Type: "Declined", Final: true})}, 1, 0, 0, true},
+		"an unencodable result": {failures{raised(plugins.FunctionError{Type: "BadResult"})}, 1, 0, 0, true},
+		"the same in Lambda":    {failures{raised(plugins.FunctionError{Type: "Runtime.MarshalError", Unhandled: true})}, 1, 0, 0, true},
 		"a delay":               {failures{raised(plugins.FunctionError{Type: "Later", RetryAfter: time.Second})}, 12, 11 * time.Second, 12 * time.Second, false},
 	} {
 		t.Run(name, func(t *testing.T) {

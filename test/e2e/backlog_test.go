@@ -184,6 +184,36 @@ func main() {
 	}
 }
 
+func TestIntegrationAResultThatCannotBeEncodedRepeatsNoWork(t *testing.T) {
+	testenv.Slow(t)
+	testenv.Program(t, "/usr/bin/python3")
+	testenv.Program(t, "/usr/bin/node")
+	t.Parallel()
+	c := newCluster(t, 1)
+	deploy := func(name string, args ...string) {
+		c.covey(append(append([]string{"deploy", name}, args...), "--data-dir", c.nodes[0].dir)...)
+	}
+	python := folder(t, "main.py", "def handler(event, context): return object()\n")
+	deploy("python", python)
+	deploy("nodejs", folder(t, "index.js", "exports.handler = async () => 1n;"))
+	deploy("lambda", python, "--runtime", "lambda", "--handler", "main.handler")
+	code := folder(t, "main.go", `package main
+import ("context"; covey "github.com/covey-dev/covey/plugins/sdk/go")
+func main() { covey.ServeJSON(func(context.Context, any) (any, error) { return main, nil }) }`)
+	shell(t, `CGO_ENABLED=0 go build -o "$1/go" "$1/main.go"`, code)
+	deploy("go", code+"/go", "--runtime", "go")
+	cl := c.client()
+	for _, function := range []string{"python", "nodejs", "lambda", "go"} {
+		id, err := cl.InvokeAsync(t.Context(), &client.Call{Function: function, ContentType: "application/json", Body: []byte("{}")}, client.AsyncOptions{})
+		check(t, err)
+		call, err := cl.WatchInvocation(t.Context(), "default", id, func(in *wire.Invocation) bool { return in.Next.IsZero() })
+		check(t, err)
+		if call.Attempts != 1 || !call.Final {
+			t.Errorf("%s: %+v", function, call)
+		}
+	}
+}
+
 func TestWaitingForARateIsNoFailure(t *testing.T) {
 	t.Parallel()
 	c, o := execCluster(t, 1)

@@ -186,7 +186,12 @@ async function invoke(request) {
 	outcome = await phase('postInvocation', outcome);
 	state.state = undefined;
 	if (outcome.error !== null && outcome.error !== undefined) throw outcome.error;
-	const response = await invocation.getResponse(context, outcome.result);
+	let response;
+	try {
+		response = await invocation.getResponse(context, outcome.result);
+	} catch (error) {
+		return { error: { type: 'BadResult', message: `the handler's result cannot be encoded: ${error?.message}` } };
+	}
 	const outputs = {};
 	for (const { name, data } of response.outputData ?? []) outputs[name] = encodeData(data);
 	if (response.returnValue && metadata.bindings.$return) outputs.$return = encodeData(response.returnValue);

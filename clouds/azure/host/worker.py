@@ -155,7 +155,10 @@ class Function:
         values = {name: arguments[name].get() for name in self.outputs}
         if "$return" in self.types:
             values["$return"] = result
-        return {"outputs": {name: encode(self.types[name], value) for name, value in values.items() if value is not None}}
+        try:
+            return {"outputs": {name: encode(self.types[name], value) for name, value in values.items() if value is not None}}
+        except Exception as error:
+            return {"error": {"type": "BadResult", "message": f"the handler's result cannot be encoded: {error}"}}
 
 
 def load_decorated(directory, script):

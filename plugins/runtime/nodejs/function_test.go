@@ -108,7 +108,7 @@ func TestIntegrationErrors(t *testing.T) {
 		{"code", "ENOENT", "ENOENT: no such file or directory, open '/nowhere'", "index.js:8", false},
 		{"text", "string", "a text", "thrown: a text", false},
 		{"nothing", "undefined", "undefined", "thrown: undefined", false},
-		{"circular", "TypeError", "Converting circular structure", "TypeError", false},
+		{"circular", "BadResult", "the handler's result cannot be encoded: Converting circular structure", "", true},
 		{"cause", "Error", "outer", "caused by: Error: inner", false},
 		{"hostile", "Error", "unreadable error", "", false},
 		{"deep", "RangeError", "Maximum call stack size exceeded", "index.js:14", false},
@@ -220,7 +220,7 @@ func TestIntegrationStreams(t *testing.T) {
 	if _, body, err := i.invoke(t, plugins.Call{Body: []byte(`{"as":"empty"}`)}); err != nil || len(body) != 0 {
 		t.Errorf("empty: %q, %v", body, err)
 	}
-	for as, message := range map[string]string{"wrong": "a stream must yield strings or bytes, not number", "early": "early"} {
+	for as, message := range map[string]string{"wrong": "the handler's result cannot be encoded: a stream must yield strings or bytes, not number", "early": "early"} {
 		_, _, err := i.invoke(t, plugins.Call{Body: []byte(`{"as":"` + as + `"}`)})
 		if f, ok := errors.AsType[*plugins.FunctionError](err); !ok || f.Message != message {
 			t.Errorf("%s: got %v", as, err)

@@ -210,11 +210,11 @@ func TestIntegrationResponsesBecomeBytes(t *testing.T) {
 			t.Errorf("%s: content type %q, want %q", c.kind, r.ContentType, c.contentType)
 		}
 	}
-	for kind, typ := range map[string]string{"set": "TypeError", "nan": "ValueError", "surrogate": "UnicodeEncodeError"} {
+	for kind, cause := range map[string]string{"set": "type set", "nan": "Out of range", "surrogate": "surrogates"} {
 		_, err := f.invoke(t.Context(), "application/json", `"`+kind+`"`)
 		var function *plugins.FunctionError
-		if !errors.As(err, &function) || function.Type != typ || !function.Unhandled {
-			t.Errorf("%s: got %v, want %s", kind, err, typ)
+		if !errors.As(err, &function) || function.Type != frame.ErrorBadResult || !strings.Contains(function.Message, cause) {
+			t.Errorf("%s: got %v, want %s", kind, err, cause)
 		}
 	}
 }

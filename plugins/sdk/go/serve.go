@@ -3,7 +3,6 @@ package covey
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"io"
 
 	"github.com/covey-dev/covey/plugins/sdk/go/internal/hosting"
@@ -56,7 +55,7 @@ func ServeJSON[In, Out any](handler func(ctx context.Context, in In) (Out, error
 		}
 		b, err := json.Marshal(out)
 		if err != nil {
-			return nil, fmt.Errorf("encode output: %w", err)
+			return nil, Final(&Error{Type: "BadResult", Message: "the handler has finished, but its result cannot be encoded: " + err.Error()})
 		}
 		return b, nil
 	}, opts)

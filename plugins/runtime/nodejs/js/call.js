@@ -100,7 +100,7 @@ class Call {
 		} else if (typeof value === 'object' && value !== null && (value instanceof Uint8Array || value instanceof ArrayBuffer)) {
 			({ body, contentType } = encode(value));
 		} else {
-			[body, contentType] = [JSON.stringify(value) ?? 'null', 'application/json'];
+			[body, contentType] = [jsonOf(value), 'application/json'];
 		}
 		const limit = this.runtime.maxOutput;
 		if (body.length * 3 > limit && Buffer.byteLength(body) > limit) {
@@ -271,7 +271,20 @@ function bytesOf(piece) {
 	if (piece instanceof Uint8Array) {
 		return piece;
 	}
-	throw new TypeError(`a stream must yield strings or bytes, not ${piece === null ? 'null' : typeof piece}`);
+	throw badResult(`a stream must yield strings or bytes, not ${piece === null ? 'null' : typeof piece}`);
+}
+
+function jsonOf(value) {
+	try {
+		return JSON.stringify(value) ?? 'null';
+	} catch (err) {
+		throw badResult(err?.message);
+	}
+}
+
+// badResult is final, because a retry would repeat the handler's work.
+function badResult(reason) {
+	return new CoveyError('BadResult', `the handler's result cannot be encoded: ${reason}`, { final: true });
 }
 
 module.exports = { Call, isStream };

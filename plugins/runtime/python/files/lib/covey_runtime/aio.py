@@ -8,10 +8,9 @@ from concurrent.futures import Future, ThreadPoolExecutor
 
 from covey import Cancelled
 from covey._context import _current
-from covey._host import encode
 
 from . import wire
-from .call import blocks, encode_chunk, event, is_file, stream_type
+from .call import blocks, encode_chunk, encode_result, event, is_file, stream_type
 from .output import tag_streams
 
 
@@ -105,7 +104,7 @@ async def settle(call, output, began):
         for chunk in output:
             await call.open_stream(stream_type(chunk), AsyncStream).write(chunk)
         return call.end_of_stream()
-    body, content_type = encode(output)
+    body, content_type = encode_result(output)
     if call.must_stream(body):
         await call.open_stream(content_type, AsyncStream).write(body)
         return call.end_of_stream()

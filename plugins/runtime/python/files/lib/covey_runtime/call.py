@@ -174,7 +174,7 @@ class Call:
             _current.reset(token)
 
     def _respond_or_stream(self, output, began):
-        body, content_type = encode(output)
+        body, content_type = encode_result(output)
         if self.must_stream(body):
             self.open_stream(content_type, Stream).write(body)
             return _END
@@ -248,9 +248,17 @@ def stream_type(chunk):
     return "application/x-ndjson"
 
 
+def encode_result(value):
+    """Encode what a handler has returned or yielded. A failure is final, because a retry would repeat the handler's work."""
+    try:
+        return encode(value)
+    except Exception as err:
+        raise Error("BadResult", f"the handler's result cannot be encoded: {err}", final=True) from None
+
+
 def encode_chunk(chunk):
     """Encode a yielded value. Values other than bytes and text become a line of JSON."""
-    data, content_type = encode(chunk)
+    data, content_type = encode_result(chunk)
     return data + b"\n" if content_type == "application/json" else data
 
 
