@@ -151,9 +151,11 @@ type BackupSchedule struct {
 	// When this destination was chosen.
 	SinceUnixMs int64 `protobuf:"varint,6,opt,name=since_unix_ms,json=sinceUnixMs,proto3" json:"since_unix_ms,omitempty"`
 	// Set if the schedule came from a restored backup.
-	Paused        bool `protobuf:"varint,7,opt,name=paused,proto3" json:"paused,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Paused bool `protobuf:"varint,7,opt,name=paused,proto3" json:"paused,omitempty"`
+	// The owner accepts that, without recipients, a restore loses the sealed values.
+	WithoutSecrets bool `protobuf:"varint,8,opt,name=without_secrets,json=withoutSecrets,proto3" json:"without_secrets,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *BackupSchedule) Reset() {
@@ -231,6 +233,13 @@ func (x *BackupSchedule) GetSinceUnixMs() int64 {
 func (x *BackupSchedule) GetPaused() bool {
 	if x != nil {
 		return x.Paused
+	}
+	return false
+}
+
+func (x *BackupSchedule) GetWithoutSecrets() bool {
+	if x != nil {
+		return x.WithoutSecrets
 	}
 	return false
 }
@@ -337,7 +346,7 @@ const file_cluster_clusterpb_backup_proto_rawDesc = "" +
 	"\afailure\x18\x06 \x01(\tR\afailure\x12\x16\n" +
 	"\x06remedy\x18\a \x01(\tR\x06remedy\x12\x1a\n" +
 	"\bfailures\x18\b \x01(\rR\bfailures\x129\n" +
-	"\tlast_good\x18\t \x01(\v2\x1c.covey.cluster.v1.BackupFileR\blastGood\"\xd1\x01\n" +
+	"\tlast_good\x18\t \x01(\v2\x1c.covey.cluster.v1.BackupFileR\blastGood\"\xfa\x01\n" +
 	"\x0eBackupSchedule\x12 \n" +
 	"\vdestination\x18\x01 \x01(\tR\vdestination\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x19\n" +
@@ -347,7 +356,8 @@ const file_cluster_clusterpb_backup_proto_rawDesc = "" +
 	"recipients\x18\x05 \x03(\tR\n" +
 	"recipients\x12\"\n" +
 	"\rsince_unix_ms\x18\x06 \x01(\x03R\vsinceUnixMs\x12\x16\n" +
-	"\x06paused\x18\a \x01(\bR\x06paused\"\xa8\x01\n" +
+	"\x06paused\x18\a \x01(\bR\x06paused\x12'\n" +
+	"\x0fwithout_secrets\x18\b \x01(\bR\x0ewithoutSecrets\"\xa8\x01\n" +
 	"\n" +
 	"BackupFile\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +

@@ -157,7 +157,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The last good backup is too old.
-          description: Run `covey backup schedule show`, and `covey backup create FILE` to back up now.
+          description: Run `covey backup schedule show`, and `covey backup create FILE --recipient KEY` to back up now.
 
       - alert: CoveyTokenExpiring
         expr: min by (job, token) (covey_token_expiry_timestamp_seconds) - time() < 14 * 86400

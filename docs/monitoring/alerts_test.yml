@@ -214,7 +214,7 @@ tests:
           - exp_labels: {severity: critical, job: overdue}
             exp_annotations: &old
               summary: The last good backup is too old.
-              description: Run `covey backup schedule show`, and `covey backup create FILE` to back up now.
+              description: Run `covey backup schedule show`, and `covey backup create FILE --recipient KEY` to back up now.
           - exp_labels: {severity: critical, job: forgotten}
             exp_annotations: *old
 

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -69,8 +70,10 @@ A directory is an absolute path on one node: --node, or else the node that first
 The leader writes to s3://BUCKET/PREFIX?endpoint=URL, so every node needs AWS's usual credentials
 in its own environment, unless you choose a --node.
 
-To be able to restore secrets, variables and access keys, give a --recipient.
-If there is a schedule, --every, --keep and --recipient default to its values.`,
+To be able to restore secrets, variables and access keys, give a --recipient. If the cluster has such values
+and you give none, the schedule runs, but its backups are not good, and the command exits with 1.
+To accept that loss, pass --without-secrets.
+If there is a schedule, all flags but --node default to its values.`,
 		Example: "  covey backup schedule set /mnt/backups --node node-1 --recipient age1...\n" +
 			"  covey backup schedule set 's3://backups/covey?endpoint=https://s3.example.com' --every 6h --keep 28",
 		Args: exactly(1, "a DESTINATION"),
@@ -88,12 +91,15 @@ If there is a schedule, --every, --keep and --recipient default to its values.`,
 			return fmt.Errorf("create the backup schedule: %w", err)
 		}
 		sess.say("a backup starts now; `covey backup schedule show` has the result")
-		return showBackups(sess, backups)
+		if err := showBackups(sess, backups); err != nil || !backups.LosesSecrets {
+			return err
+		}
+		return errors.New("the schedule runs, but its backups cannot restore secrets, variables and access keys; " + needsRecipient)
 	})
 	cmd.Flags().Var((*durationValue)(&every), "every", "time between two backups")
 	cmd.Flags().IntVar(&in.Keep, "keep", 7, "number of complete backups to keep")
 	cmd.Flags().StringVar(&in.Node, "node", "", "node that writes the backups")
-	recipientFlag(cmd, &in.Recipients)
+	recipientFlags(cmd, &in.Recipients, &in.WithoutSecrets)
 	return cmd
 }
 
@@ -109,8 +115,9 @@ func keepSchedule(in, old *wire.BackupSchedule, given func(flag string) bool) {
 	if !given("keep") {
 		in.Keep = old.Keep
 	}
-	if !given("recipient") {
+	if !given("recipient") && !given("without-secrets") {
 		in.Recipients = old.Recipients
+		in.WithoutSecrets = old.WithoutSecrets
 	}
 }
 

@@ -26,10 +26,9 @@ func TestCreatingTwiceResetsNothing(t *testing.T) {
 
 func TestSecondBackupScheduleKeepsWhatItLeavesOut(t *testing.T) {
 	t.Parallel()
-	const recipient = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
 	schedule := "backup schedule set " + t.TempDir() // the node must stop before this is removed
 	s := newShop(t)
-	s.want(ExitOK, schedule+" --every 6h --keep 28 --recipient "+recipient, "")
-	s.want(ExitOK, schedule+" --every 12h", `every +12h.*\nkeep +28\nrecipients +`+recipient)
+	s.want(ExitOK, schedule+" --every 6h --keep 28 --recipient "+testRecipient, "")
+	s.want(ExitOK, schedule+" --every 12h", `every +12h.*\nkeep +28\nrecipients +`+testRecipient)
 	s.want(ExitOK, schedule+" --keep 3", `every +12h.*\nkeep +3\n`)
 }

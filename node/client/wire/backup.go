@@ -15,6 +15,9 @@ type BackupSchedule struct {
 	Keep int `json:"keep"`
 	// Recipients are the age public keys that can recover the sealing key.
 	Recipients []string `json:"recipients,omitempty"`
+	// WithoutSecrets accepts backups that have no recipients, and so cannot restore secrets, variables and access keys.
+	// Otherwise such a backup is written, but is not good.
+	WithoutSecrets bool `json:"without_secrets,omitempty"`
 }
 
 // Backups describes the backup schedule and its results.
@@ -26,6 +29,8 @@ type Backups struct {
 	Next    time.Time   `json:"next,omitzero"`
 	// Files lists the backups that the schedule keeps, oldest first.
 	Files []BackupFile `json:"files"`
+	// LosesSecrets means that the backups are not good, because the cluster has sealed values that they cannot restore.
+	LosesSecrets bool `json:"loses_secrets,omitempty"`
 	// Problems are those that the status shows about backups.
 	Problems []Alert `json:"problems,omitempty"`
 }
@@ -44,7 +49,7 @@ type BackupFile struct {
 	Skipped int `json:"skipped,omitempty"`
 }
 
-// SavedBackup reports that a client has stored a backup that skipped nothing.
+// SavedBackup reports that a client has stored a good backup.
 type SavedBackup struct {
 	Location string    `json:"location"`
 	Started  time.Time `json:"started"`

@@ -179,7 +179,7 @@ func (s *Scheduler) finish(ctx context.Context, file *clusterpb.BackupFile, fail
 		row.Failure = ""
 		row.Remedy = ""
 		row.Failures = 0
-		if good(file) {
+		if good(file) && !losesSecrets(s.cluster.View()) {
 			row.LastGood = proto.CloneOf(file)
 			row.LastGood.Name = locate(row.GetSchedule().GetDestination(), file.GetName())
 		}

@@ -90,9 +90,12 @@ func (s *Scheduler) Set(ctx context.Context, in wire.BackupSchedule) error {
 	}
 	return s.update(ctx, func(row *clusterpb.Backups) error {
 		old := row.GetSchedule()
+		if len(old.GetRecipients()) > 0 && len(in.Recipients) == 0 && !in.WithoutSecrets {
+			return errdefs.New(errdefs.ErrInvalid, "backups without secrets would replace those that have them; give a --recipient, or --without-secrets")
+		}
 		row.Schedule = &clusterpb.BackupSchedule{
 			Destination: in.Destination, Node: in.Node, EveryMs: in.EveryMS, Keep: uint32(in.Keep), Recipients: in.Recipients,
-			SinceUnixMs: old.GetSinceUnixMs(),
+			WithoutSecrets: in.WithoutSecrets, SinceUnixMs: old.GetSinceUnixMs(),
 		}
 		moved := old.GetDestination() != in.Destination || !toS3 && old.GetNode() != in.Node
 		if moved || old.GetPaused() {
@@ -130,6 +133,7 @@ func validate(in wire.BackupSchedule) error {
 	p.Check(in.Keep >= 1 && in.Keep <= maxKeep, "keep is %d, but must be between 1 and %d", in.Keep, maxKeep)
 	p.Check(len(in.Recipients) <= maxRecipients, "at most %d recipients are allowed", maxRecipients)
 	if len(in.Recipients) > 0 {
+		p.Check(!in.WithoutSecrets, "a backup with recipients has the secrets; leave out either them or without_secrets")
 		p = append(p, keys.CheckRecipients(in.Recipients))
 	}
 	return p.Err()

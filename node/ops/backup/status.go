@@ -54,6 +54,12 @@ func running(row *clusterpb.Backups) bool {
 
 func good(f *clusterpb.BackupFile) bool { return f.GetFinished() && f.GetSkipped() == 0 }
 
+// losesSecrets reports whether scheduled backups cannot restore the cluster's sealed values, although their owner has not chosen that.
+func losesSecrets(view *state.View) bool {
+	s := own(view).GetSchedule()
+	return s != nil && len(s.GetRecipients()) == 0 && !s.GetWithoutSecrets() && len(view.DescribeSealed()) > 0
+}
+
 // next returns when the next backup starts.
 func next(row *clusterpb.Backups, now time.Time) time.Time {
 	last := time.UnixMilli(row.GetAttempt().GetStartedUnixMs())
@@ -68,12 +74,16 @@ func next(row *clusterpb.Backups, now time.Time) time.Time {
 }
 
 // overdue reports whether the schedule has been without a good backup for too long, and since when.
-func overdue(row *clusterpb.Backups, now time.Time) (since time.Time, late bool) {
+func overdue(view *state.View, now time.Time) (since time.Time, late bool) {
+	row := own(view)
 	ms := row.GetSchedule().GetSinceUnixMs()
 	for _, f := range row.GetFiles() {
 		if good(f) {
 			ms = f.GetStartedUnixMs()
 		}
+	}
+	if losesSecrets(view) {
+		ms = max(row.GetSchedule().GetSinceUnixMs(), row.GetLastGood().GetStartedUnixMs())
 	}
 	since = time.UnixMilli(ms)
 	return since, active(row) && now.Sub(since) > every(row)+max(every(row)/2, minGrace)
@@ -96,6 +106,10 @@ func failures(view *state.View) (all []wire.Alert) {
 	case row.GetFailure() != "":
 		add(row.GetRemedy(), "%s", row.GetFailure())
 	}
+	if losesSecrets(view) {
+		add(createAgain+" with --recipient, or accept that with --without-secrets",
+			"scheduled backups are not good: they have no sealing key, so a restore would lose all secrets, variables and access keys")
+	}
 	for _, f := range slices.Backward(row.GetFiles()) {
 		if f.GetSkipped() > 0 {
 			add("start the nodes that are down; `covey backup verify` lists what is missing",
@@ -112,7 +126,7 @@ func failures(view *state.View) (all []wire.Alert) {
 func Problems(view *state.View, now time.Time) []wire.Alert {
 	all := failures(view)
 	row := own(view)
-	if since, late := overdue(row, now); late {
+	if since, late := overdue(view, now); late {
 		remedy := "see `covey backup schedule show`"
 		if writer := state.NodeID(row.GetSchedule().GetNode()); view.Member(writer) != nil {
 			remedy = "check that " + nodeName(view, string(writer)) + " is up, and " + remedy
@@ -122,16 +136,10 @@ func Problems(view *state.View, now time.Time) []wire.Alert {
 			Text: fmt.Sprintf("the scheduled backup is overdue: there has been no good one since %s", since.UTC().Format(time.RFC3339)),
 		})
 	}
-	if s := row.GetSchedule(); s != nil && len(s.GetRecipients()) == 0 && len(view.DescribeSealed()) > 0 {
-		all = append(all, wire.Alert{
-			Severity: wire.Warning, Remedy: createAgain + " with --recipient",
-			Text: "scheduled backups have no sealing key, so a restore would lose all secrets, variables and access keys",
-		})
-	}
 	return all
 }
 
-// LastGood returns the newest backup that skipped nothing, or nil.
+// LastGood returns the newest good backup, or nil.
 func LastGood(view *state.View, now time.Time) *wire.BackupFile {
 	if f := own(view).GetLastGood(); f != nil {
 		return fileOf(view, f, f.GetName(), now)
@@ -148,9 +156,10 @@ func (s *Scheduler) Describe(view *state.View) wire.Backups {
 	if schedule == nil {
 		return out
 	}
+	out.LosesSecrets = losesSecrets(view)
 	out.Schedule = &wire.BackupSchedule{
 		Destination: schedule.GetDestination(), Node: nodeName(view, schedule.GetNode()), EveryMS: schedule.GetEveryMs(),
-		Keep: int(schedule.GetKeep()), Recipients: schedule.GetRecipients(),
+		Keep: int(schedule.GetKeep()), Recipients: schedule.GetRecipients(), WithoutSecrets: schedule.GetWithoutSecrets(),
 	}
 	for _, f := range row.GetFiles() {
 		if f.GetFinished() {
@@ -195,12 +204,12 @@ func (s *Scheduler) Metrics() prometheus.Collector {
 		}
 		view := s.cluster.View()
 		now := s.cluster.Clock().Now()
-		_, late := overdue(own(view), now)
+		_, late := overdue(view, now)
 		flag("scheduled", "1 if the cluster has a backup schedule.", view.Backups().GetSchedule() != nil)
-		flag("failing", "1 if the latest scheduled backup failed or skipped data, or if the schedule cannot run.", len(failures(view)) > 0)
+		flag("failing", "1 if the latest scheduled backup failed, skipped data or left secrets out, or if the schedule cannot run.", len(failures(view)) > 0)
 		flag("overdue", "1 if the schedule has produced no good backup for one and a half intervals.", late)
 		if last := LastGood(view, now); last != nil {
-			gauge("age_seconds", "Age of the newest backup that skipped nothing, scheduled or not.", float64(last.AgeMS)/1000)
+			gauge("age_seconds", "Age of the newest good backup, scheduled or not.", float64(last.AgeMS)/1000)
 		}
 	})
 }
