@@ -2459,6 +2459,28 @@ paths:
       summary: Begins to replace the cluster's CA, or finishes that (experimental)
       tags: [tokens]
       x-experimental: true
+  /v1/call-problems:
+    get:
+      description: The status has the same problems.
+      operationId: callProblems
+      parameters: [{$ref: '#/components/parameters/app'}]
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/Alert'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists what makes calls fail now, the most urgent first (experimental)
+      tags: [telemetry]
+      x-experimental: true
   /v1/code:
     post:
       description: A token for a prefix of apps must name the app. Each blob of an image, or of code with parts, needs app and digest, and then waits an hour for its deploy. A blob may have 4 GiB.
@@ -4164,6 +4186,9 @@ components:
           description: '`recipients` are the age public keys that can recover the sealing key.'
           items: {type: string}
           type: array
+        without_secrets:
+          description: '`without_secrets` accepts backups that have no recipients, and so cannot restore secrets, variables and access keys. Otherwise such a backup is written, but is not good.'
+          type: boolean
       required: [destination, every_ms, keep]
       type: object
     Backups:
@@ -4173,6 +4198,9 @@ components:
           description: '`files` lists the backups that the schedule keeps, oldest first.'
           items: {$ref: '#/components/schemas/BackupFile'}
           type: array
+        loses_secrets:
+          description: '`loses_secrets` means that the backups are not good, because the cluster has sealed values that they cannot restore.'
+          type: boolean
         next:
           description: '`running` is the backup in progress, if any. Otherwise `next` is when one starts.'
           format: date-time
@@ -6423,7 +6451,7 @@ components:
       required: [results]
       type: object
     SavedBackup:
-      description: SavedBackup reports that a client has stored a backup that skipped nothing.
+      description: SavedBackup reports that a client has stored a good backup.
       properties: {bytes: {type: integer}, location: {type: string}, started: {format: date-time, type: string}}
       required: [location, started, bytes]
       type: object

@@ -150,6 +150,13 @@ func (c *Client) History(ctx context.Context, query wire.HistoryQuery) (*wire.Hi
 	return get[wire.History](ctx, c, withQuery("/v1/history", values))
 }
 
+// CallProblems lists what makes calls fail now, in one app or in all that the token sees if app is empty.
+func (c *Client) CallProblems(ctx context.Context, app string) ([]wire.Alert, error) {
+	values := url.Values{}
+	setString(values, "app", app)
+	return list[wire.Alert](ctx, c, withQuery("/v1/call-problems", values))
+}
+
 // Requests returns the HTTP requests among the calls that the nodes still remember.
 func (c *Client) Requests(ctx context.Context, query wire.RequestQuery) (*wire.Requests, error) {
 	values := url.Values{}

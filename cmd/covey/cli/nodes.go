@@ -85,7 +85,7 @@ func verdict(s *wire.Status) string {
 	case critical > 0:
 		return fmt.Sprintf("The cluster needs attention: %s.", counted(critical, "critical problem"))
 	case warnings > 0:
-		return fmt.Sprintf("The cluster works, with %s.", counted(warnings, "warning"))
+		return fmt.Sprintf("The cluster has %s.", counted(warnings, "warning"))
 	}
 	return "The cluster is healthy."
 }

@@ -39,10 +39,8 @@ func actions() map[string]action {
 			"Roll back", "Roll back ${app}/${name}?", "Calls go to the version that was live before. Version ${from} stays, and can go live again.",
 			"covey rollback ${app}/${name}", function,
 			func(ctx context.Context, c *client.Client, p url.Values) error {
-				if f, err := c.Function(ctx, p.Get("app"), p.Get("name")); err != nil {
+				if _, err := stillLive(ctx, c, p); err != nil { // a second rollback would go further back
 					return err
-				} else if fmt.Sprint(f.Live) != p.Get("from") { // a second rollback would go further back
-					return fmt.Errorf("%w: version %d is live now", client.ErrInvalid, f.Live)
 				}
 				_, err := c.Rollback(ctx, p.Get("app"), p.Get("name"), wire.RollbackRequest{})
 				return err
@@ -61,7 +59,7 @@ func actions() map[string]action {
 			},
 		},
 		"switch": {
-			"Switch", "Send all calls of ${app}/${name} to version ${to}?", "Calls that are running finish on their version.",
+			"Switch", "Send all calls of ${app}/${name} to version ${to}?", "Version ${from} is live now. Calls that are running finish on their version.",
 			"covey alias set ${app}/${name} live ${to}", function, shift,
 		},
 		"shift": {
@@ -115,7 +113,28 @@ func repair(ctx context.Context, c *client.Client, p url.Values, execution strin
 	return err
 }
 
+// stillLive returns the revision of the alias live, if the version "from" that the page showed is still live.
+func stillLive(ctx context.Context, c *client.Client, p url.Values) (revision uint64, _ error) {
+	f, err := c.Function(ctx, p.Get("app"), p.Get("name"))
+	if err != nil {
+		return 0, err
+	}
+	if fmt.Sprint(f.Live) != p.Get("from") {
+		return 0, fmt.Errorf("%w: version %d is live now; open the function's page again", client.ErrInvalid, f.Live)
+	}
+	for _, a := range f.Aliases {
+		if a.Name == "live" {
+			revision = a.Revision
+		}
+	}
+	return revision, nil
+}
+
 func shift(ctx context.Context, c *client.Client, p url.Values) error {
+	revision, err := stillLive(ctx, c, p)
+	if err != nil {
+		return err
+	}
 	number := func(name string) uint64 {
 		n, _ := strconv.ParseUint(p.Get(name), 10, 64) // the API refuses 0
 		return n
@@ -124,7 +143,7 @@ func shift(ctx context.Context, c *client.Client, p url.Values) error {
 	if p.Has("weight") {
 		change = wire.AliasChange{Version: number("from"), Other: number("to"), OtherWeight: float64(number("percent")) / 100}
 	}
-	_, err := c.PutAlias(ctx, p.Get("app"), p.Get("name"), "live", change, 0)
+	_, err = c.PutAlias(ctx, p.Get("app"), p.Get("name"), "live", change, revision)
 	return err
 }
 

@@ -28,6 +28,7 @@ func browse(t *testing.T, target string) string {
 			{Severity: wire.Critical, Text: "it fails", Remedy: "use a shell", Function: "shop/invoice", Version: "shop/invoice:2"},
 			{Severity: wire.Warning, Text: "no node can run it", Function: "blog/feed"},
 		}},
+		"/v1/call-problems":                  wire.List[wire.Alert]{Items: []wire.Alert{{Severity: wire.Critical, Function: "shop/invoice", Version: "shop/invoice:2"}}},
 		"/v1/sources":                        wire.List[wire.Source]{Items: []wire.Source{orders}},
 		"/v1/apps/shop/sources/table/orders": orders,
 		"/v1/apps/shop/tables/orders/items":  wire.Items{Typed: true, More: true, Items: []wire.Item{{Key: `{"id":"a&b"}`, Text: `{"note":"<script>"}`}}},

@@ -33,7 +33,7 @@ func functions(r *request) (*page, error) {
 	d.Functions = d.Traffic.rank(d.All.V)
 	r.addAddresses(d.Functions, d.Triggers.V)
 	p := &page{template: "functions", Section: "Functions", Command: "covey invocation stats", Title: plural(len(d.Functions), "function"), Data: &d}
-	if failing := slices.DeleteFunc(slices.Clone(d.Functions), func(f *functionRow) bool { return !f.Failing }); len(failing) > 0 {
+	if failing := slices.DeleteFunc(slices.Clone(d.Functions), func(f *functionRow) bool { return f.Failing == 0 }); len(failing) > 0 {
 		p.Title = fmt.Sprintf("%s, %d failing", p.Title, len(failing))
 		p.Tone = "bad"
 	}
@@ -179,8 +179,8 @@ func function(r *request) (*page, error) {
 	}
 	p := &page{template: "function", Section: "Functions", Command: "covey function show " + d.Function.String(), Data: &d}
 	p.Title = fmt.Sprintf("%s runs version %d.", d.Function, f.Live)
-	if d.Function.Failing {
-		p.Title = fmt.Sprintf("Version %d of %s is failing.", f.Live, d.Function)
+	if d.Function.Failing != 0 {
+		p.Title = fmt.Sprintf("Version %d of %s is failing.", d.Function.Failing, d.Function)
 		p.Tone = "bad"
 	}
 	return p, nil

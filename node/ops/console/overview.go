@@ -37,6 +37,9 @@ func overview(r *request) (*page, error) {
 	})
 	r.loading.Wait()
 
+	if d.Status.Denied() { // the token is for one app
+		d.Status.V.Problems = d.Traffic.Problems.V
+	}
 	d.Functions = d.Traffic.rank(d.All.V)
 	r.addAddresses(d.Functions, d.Schedules.V) // it still has all triggers
 	for _, f := range d.Functions {
@@ -62,7 +65,7 @@ func overview(r *request) (*page, error) {
 	case d.Failing != nil:
 		p.Title = fmt.Sprintf("%s is failing.", d.Failing)
 		p.Tone = "bad"
-	case cmp.Or(d.All.Err, d.Traffic.Versions.Err) != nil || d.Status.Err != nil && !d.Status.Denied():
+	case cmp.Or(d.All.Err, d.Traffic.Versions.Err, d.Traffic.Problems.Err) != nil || d.Status.Err != nil && !d.Status.Denied():
 		p.Title = "This node cannot tell how the cluster is doing."
 		p.Tone = "warn"
 	case len(d.Queues.V) > 0 && d.Queues.V[0].Dead > 0:
@@ -71,7 +74,7 @@ func overview(r *request) (*page, error) {
 	case len(d.All.V) == 0:
 		p.Title = "The cluster is ready for its first function."
 	case len(problems) > 0:
-		p.Title = fmt.Sprintf("Everything works, with %s.", plural(len(problems), "warning"))
+		p.Title = fmt.Sprintf("The cluster has %s.", plural(len(problems), "warning"))
 		p.Tone = "warn"
 	}
 	return p, nil
@@ -82,7 +85,7 @@ func headlines(f *functionRow, problems []wire.Alert) bool {
 	if len(problems) > 0 && problems[0].Severity == wire.Critical {
 		return problems[0].Version == fmt.Sprint(f, ":", f.Live)
 	}
-	return f.Failing
+	return f.Failing == f.Live
 }
 
 func first[T any](all []T, n int) []T { return all[:min(len(all), n)] }

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -18,6 +19,8 @@ type traffic struct {
 	Range string
 	// Versions has one row per version, and Steps one per step.
 	Versions, Steps part[wire.History]
+	// Problems are those that make calls fail now, whatever the range.
+	Problems part[[]wire.Alert]
 
 	query wire.HistoryQuery
 	now   time.Time
@@ -40,6 +43,7 @@ func (t *traffic) load(r *request, app, function string) {
 	t.query.Total = true
 	load(r, &t.Versions, func(ctx context.Context) (wire.History, error) { return value(r.api.History(ctx, all)) })
 	load(r, &t.Steps, func(ctx context.Context) (wire.History, error) { return value(r.api.History(ctx, t.query)) })
+	load(r, &t.Problems, func(ctx context.Context) ([]wire.Alert, error) { return r.api.CallProblems(ctx, app) })
 }
 
 // mark adds a deploy to the charts.
@@ -149,10 +153,10 @@ type functionRow struct {
 	Busiest             wire.HistoryRow
 	// Addresses is set only on the pages that show it.
 	Addresses []address
-	// Failure is the most frequent of the live version's recent errors, or nil.
+	// Failure is the most frequent recent error of the failing version, or else of the live one. It may be nil.
 	Failure *wire.CallGroup
-	// Failing means that the live version is failing, and last did so just now.
-	Failing bool
+	// Failing is the version that has a critical problem, or 0. It may be a canary.
+	Failing uint64
 }
 
 // rank returns the functions, the most troubled first.
@@ -163,12 +167,18 @@ func (t *traffic) rank(functions []wire.Function) []*functionRow {
 		all[i] = &functionRow{Function: f}
 		byName[[2]string{f.App, f.Name}] = all[i]
 	}
+	for _, p := range slices.Backward(t.Problems.V) { // the most urgent one wins
+		app, name, _ := strings.Cut(p.Function, "/")
+		if f := byName[[2]string{app, name}]; f != nil && p.Severity == wire.Critical && p.Version != "" {
+			f.Failing, _ = strconv.ParseUint(strings.TrimPrefix(p.Version, p.Function+":"), 10, 64) // a node has formatted it
+		}
+	}
 	for _, g := range t.Versions.V.Groups {
 		f := byName[[2]string{g.App, g.Function}]
 		if f == nil || f.Failure != nil {
 			continue
 		}
-		if recent := t.now.Sub(g.Last) < 5*time.Minute; recent && g.Failed && g.Version == f.Live {
+		if recent := t.now.Sub(g.Last) < 5*time.Minute; recent && g.Failed && g.Version == cmp.Or(f.Failing, f.Live) {
 			f.Failure = &g
 		}
 	}
@@ -177,9 +187,6 @@ func (t *traffic) rank(functions []wire.Function) []*functionRow {
 			f.Calls = f.Calls + r.Calls
 			f.Errors = f.Errors + r.Errors
 			f.Cold = f.Cold + r.Cold
-			if r.Version == f.Live {
-				f.Failing = f.Failure != nil && r.Severity() == wire.Critical
-			}
 			if r.Calls >= f.Busiest.Calls {
 				f.Busiest = r
 			}

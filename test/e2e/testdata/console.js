@@ -162,7 +162,7 @@ async function operate(page) {
 		return total >= least && total;
 	}, failed)).jsonValue();
 	await load(10);
-	await see('h1', /All is well|Everything works/);
+	await see('h1', /All is well|The cluster has \d+ warning/);
 	await see('#total-Errors', new RegExp(`^${errors}$`));
 	assert.equal(sent.errors, failed);
 
