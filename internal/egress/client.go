@@ -15,10 +15,11 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/failover"
 	"github.com/covey-dev/covey/internal/netpolicy"
 )
 
-// dialTimeout is divided among the addresses of a host.
+// dialTimeout bounds the attempt at each address of a host.
 const dialTimeout = 10 * time.Second
 
 // MaxHeader limits a response's header. Parsed, one of many short lines takes over ten times as much.
@@ -161,23 +162,30 @@ func (c *Client) Dial(ctx context.Context, address string, rules netpolicy.Polic
 	if len(addrs) == 0 {
 		addrs = []netip.Addr{{}} // the proxy resolves it
 	}
-	d := netpolicy.Destination{Port: uint16(port), Names: []string{host}}
-	for _, d.Addr = range addrs {
+	var allowed []netpolicy.Destination
+	for _, addr := range addrs {
+		d := netpolicy.Destination{Addr: addr, Port: uint16(port), Names: []string{host}}
 		d.Cluster = c.cfg.ClusterPort != nil && c.cfg.ClusterPort(netip.AddrPortFrom(d.Addr, d.Port))
-		if refusal := c.check(d, rules); refusal != nil {
-			if err == nil {
-				err = fmt.Errorf("%s is %w: %w", address, ErrForbidden, refusal)
-			}
-			continue
-		}
-		attempt, cancel := context.WithTimeout(ctx, max(dialTimeout/time.Duration(len(addrs)), 2*time.Second))
-		conn, dialErr := c.cfg.Proxy.Dial(attempt, d)
-		cancel()
-		if err = dialErr; err == nil {
-			return conn, nil
+		if refusal := c.check(d, rules); refusal == nil {
+			allowed = append(allowed, d)
+		} else if err == nil {
+			err = fmt.Errorf("%s is %w: %w", address, ErrForbidden, refusal)
 		}
 	}
-	return nil, err
+	if len(allowed) == 0 {
+		return nil, err
+	}
+	return failover.Connect(ctx, failover.NewHosts(allowed...), c.dialChecked, func(late net.Conn) { _ = late.Close() })
+}
+
+func (c *Client) dialChecked(ctx context.Context, d netpolicy.Destination) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	conn, err := c.cfg.Proxy.Dial(ctx, d)
+	if err != nil {
+		return nil, err
+	}
+	return conn, nil
 }
 
 // check is rules.Check with the node's allowed networks, and without advice for functions.
