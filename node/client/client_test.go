@@ -219,6 +219,24 @@ func TestUnknownOutcomeIsLeftToTheCluster(t *testing.T) {
 			t.Fatalf("got %v after %d attempts", err, len(lost.asked()))
 		}
 	})
+	t.Run("retry of a publish refused", func(t *testing.T) {
+		t.Parallel()
+		n := serve(t, func(w http.ResponseWriter, r *http.Request, nth int) {
+			if nth == 1 {
+				hangUp(w, r, nth)
+				return
+			}
+			w.WriteHeader(http.StatusConflict)
+			_ = json.NewEncoder(w).Encode(wire.Problem{Status: http.StatusConflict, Code: wire.CodeConflict, Resend: wire.ResendNo, Detail: "stored nothing"})
+		})
+		c := connect(t, nil, n.URL)
+		for _, want := range []bool{true, false} { // only the first request has had a lost attempt
+			_, err := c.Publish(t.Context(), "default", "queue", "q", wire.Publication{})
+			if _, unknown := errors.AsType[*client.UnknownOutcomeError](err); unknown != want || !errors.Is(err, client.ErrConflict) {
+				t.Errorf("got %v", err)
+			}
+		}
+	})
 	t.Run("answer that breaks off", func(t *testing.T) {
 		t.Parallel()
 		n := serve(t, func(w http.ResponseWriter, r *http.Request, nth int) {

@@ -16,7 +16,7 @@ import (
 func (c *Client) Publish(ctx context.Context, app, kind, name string, events ...wire.Publication) ([]wire.Published, error) {
 	var out wire.List[wire.Published]
 	path := appPath(app, "sources", kind, name, "events", "batch")
-	err := c.fetch(ctx, http.MethodPost, path, wire.PublishRequest{Events: events}, &out, true)
+	err := c.fetchWith(ctx, &request{method: http.MethodPost, path: path, idempotent: true, publishes: true}, wire.PublishRequest{Events: events}, &out)
 	return out.Items, err
 }
 

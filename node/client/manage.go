@@ -23,7 +23,12 @@ func functionPath(app, name string, rest ...string) string {
 // fetch sends in as a JSON request and decodes the response into out. Either may be
 // nil.
 func (c *Client) fetch(ctx context.Context, method, path string, in, out any, idempotent bool, header ...string) error {
-	req := &request{method: method, path: path, idempotent: idempotent, header: http.Header{}}
+	return c.fetchWith(ctx, &request{method: method, path: path, idempotent: idempotent}, in, out, header...)
+}
+
+// fetchWith is fetch for a request that has no header or body yet.
+func (c *Client) fetchWith(ctx context.Context, req *request, in, out any, header ...string) error {
+	req.header = http.Header{}
 	for i := 0; i+1 < len(header); i += 2 {
 		req.header.Set(header[i], header[i+1])
 	}

@@ -38,6 +38,9 @@ type request struct {
 	// invocation lets the server decide whether to run a retry after an unknown
 	// outcome.
 	invocation bool
+	// publishes is set if another server may store the request's events. That server can refuse
+	// a retry without knowing whether it has stored the first attempt.
+	publishes bool
 }
 
 // sendError reports an attempt that got no response.
@@ -113,7 +116,7 @@ func (c *Client) do(ctx context.Context, req *request, consume func(*http.Respon
 // finalError chooses the error to return after the last attempt.
 func (c *Client) finalError(req *request, lost, err error) error {
 	if answer, ok := errors.AsType[*Error](err); ok {
-		if lost != nil && answer.Resend != wire.ResendNo {
+		if lost != nil && (answer.Resend != wire.ResendNo || req.publishes) {
 			if !errors.Is(lost, sentinel(answer.Code)) { // do not say the same thing twice
 				err = errors.Join(lost, err)
 			}
