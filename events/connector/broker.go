@@ -19,8 +19,9 @@ import (
 
 // Producer is a Client whose server can back a queue or a stream.
 type Producer interface {
-	// Append returns once the server has stored the messages, which hold their payloads. After
-	// an error, it may have stored some. txn has only appends, which are parallel to messages.
+	// Append returns once the server has stored the messages, which hold their payloads. It has stored
+	// none after an error that is [Declined] or events.ErrInvalid, and may have stored some after any
+	// other. txn has only appends, which are parallel to messages.
 	// Its Dedup is the same if a client repeats the request.
 	Append(ctx context.Context, f *Feed, txn *eventspb.Txn, messages []*eventspb.Message) ([]*eventspb.Receipt, error)
 }

@@ -1,12 +1,14 @@
 package connector
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/url"
 	"slices"
@@ -121,6 +123,21 @@ func openEngine(engines []Engine, c *connectorpb.Envelope_Login, dial func(conte
 	s.Secure = s.Secure || c.GetCa() != "" || key != nil
 	s.Dial = dial
 	return engine.Open(s)
+}
+
+// Probe sends a request, which may be empty, waits for the first byte of an answer, and closes conn.
+// It tells a server that works from one that is frozen, whose kernel still accepts connections.
+func Probe(ctx context.Context, conn net.Conn, request []byte) error {
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	_, err := io.Copy(conn, bytes.NewReader(request))
+	if err == nil {
+		_, err = conn.Read(make([]byte, 1))
+	}
+	if err != nil && ctx.Err() != nil {
+		return ctx.Err()
+	}
+	return err
 }
 
 // Explain adds a remedy to a failure, unless that is empty. Failures of TLS and of the network

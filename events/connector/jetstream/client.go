@@ -7,18 +7,15 @@ package jetstream
 import (
 	"context"
 	"errors"
-	"fmt"
-	"net"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/connector"
+	"github.com/covey-dev/covey/internal/failover"
 )
 
 const (
@@ -28,8 +25,6 @@ const (
 	// requestTimeout bounds the requests of a check. It ends before the caller gives up, so that the
 	// error can name a missing permission.
 	requestTimeout = 10 * time.Second
-	// maxQueueBytes is the size of a queue's stream if the account demands one.
-	maxQueueBytes = 1 << 30
 	// ackWait is how long a silent node keeps its messages.
 	ackWait = 15 * time.Second
 	// maxPending bounds the messages that are in process or wait for a retry.
@@ -44,6 +39,7 @@ func Engine() connector.Engine {
 // client connects at its first use, and again after the library has given up.
 type client struct {
 	server *connector.Server
+	hosts  *failover.Hosts[string]
 	turn   chan struct{}       // capacity 1; held while js is read or replaced
 	js     jetstream.JetStream // may be nil
 	// subjects and consumers save requests for each message. They are keyed by Feed.Group.
@@ -51,6 +47,10 @@ type client struct {
 	// consuming counts the feeds that share maxHeld.
 	consuming atomic.Int64
 	denied    atomic.Pointer[denial] // the latest
+	// open is done after Close, which waits for the watchers of the connections.
+	open     context.Context
+	close    context.CancelFunc
+	watching sync.WaitGroup
 }
 
 func open(s *connector.Server) (connector.Client, error) {
@@ -64,7 +64,9 @@ func open(s *connector.Server) (connector.Client, error) {
 	if !valid {
 		return nil, errors.New("a NATS URL has no path, and only the options domain=NAME and mechanism=plain")
 	}
-	return &client{server: s, turn: make(chan struct{}, 1)}, nil
+	c := &client{server: s, hosts: failover.NewHosts(s.Addresses...), turn: make(chan struct{}, 1)}
+	c.open, c.close = context.WithCancel(context.Background())
+	return c, nil
 }
 
 // api returns the prefix of JetStream's subjects.
@@ -73,62 +75,6 @@ func (c *client) api() string {
 		return "$JS." + domain + ".API."
 	}
 	return jetstream.DefaultAPIPrefix
-}
-
-// dialer implements nats.CustomDialer. It keeps the latest error, which the library hides.
-type dialer struct {
-	server *connector.Server
-	failed atomic.Pointer[error]
-}
-
-func (d *dialer) Dial(network, address string) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), dialTimeout)
-	defer cancel()
-	conn, err := d.server.Dial(ctx, network, address)
-	d.failed.Store(&err)
-	return conn, err
-}
-
-// connect returns the connection, which may be reconnecting.
-func (c *client) connect(ctx context.Context) (jetstream.JetStream, error) {
-	select {
-	case c.turn <- struct{}{}:
-		defer func() { <-c.turn }()
-	case <-ctx.Done():
-		return nil, fmt.Errorf("wait for the connection: %w", ctx.Err())
-	}
-	if c.js != nil && !c.js.Conn().IsClosed() {
-		return c.js, nil
-	}
-	s := c.server
-	d := &dialer{server: c.server}
-	options := []nats.Option{
-		nats.Name("covey"), nats.SetCustomDialer(d), nats.SkipHostLookup(), nats.Timeout(dialTimeout), nats.PingInterval(pingInterval),
-		nats.MaxReconnects(-1), nats.ReconnectWait(250 * time.Millisecond), nats.ErrorHandler(c.observe),
-		nats.FlusherTimeout(dialTimeout), nats.ReconnectOnFlusherError(), // a blocked write holds up every other use
-	}
-	switch {
-	case strings.Contains(s.Password, "NATS USER JWT"):
-		options = append(options, nats.UserCredentialBytes([]byte(s.Password+"\n")))
-	case s.User != "":
-		options = append(options, nats.UserInfo(s.User, s.Password))
-	case s.Password != "":
-		options = append(options, nats.Token(s.Password))
-	}
-	// NATS sends a password or a token as it is, so that needs TLS or the user's consent.
-	if s.Secure || s.Password != "" && !s.Query.Has("mechanism") {
-		options = append(options, nats.Secure(s.TLS))
-	}
-	conn, err := nats.Connect(strings.Join(s.Addresses, ","), options...)
-	if failed := d.failed.Load(); err != nil && failed != nil && *failed != nil {
-		return nil, connector.Explain(*failed, "check the address, and that nats-server runs")
-	} else if errors.Is(err, nats.ErrSecureConnWanted) {
-		return nil, c.explain(err)
-	} else if err != nil {
-		return nil, connector.Explain(err, "check the port, the user in the URL, --password-secret and --client-cert")
-	}
-	c.js, err = jetstream.NewWithAPIPrefix(conn, c.api(), jetstream.WithPublishAsyncTimeout(2*dialTimeout))
-	return c.js, err
 }
 
 // Check implements connector.Client. It creates the stream of a backed queue.
@@ -153,32 +99,6 @@ func (c *client) Check(ctx context.Context, f *connector.Feed) error {
 		err = c.checkConsumer(ctx, js, stream, f)
 	}
 	return c.explainStream(f, err)
-}
-
-// createQueue creates the stream of a backed queue. It asks for less as long as the server names a limit.
-func createQueue(ctx context.Context, js jetstream.JetStream, name string) (jetstream.Stream, error) {
-	config := jetstream.StreamConfig{
-		Name: name, Subjects: []string{"covey." + name}, Retention: jetstream.WorkQueuePolicy, Discard: jetstream.DiscardNew, Duplicates: events.DedupWindow, Replicas: 3,
-	}
-	for {
-		stream, err := js.CreateStream(ctx, config)
-		switch code := codeOf(err); {
-		case (code == codeNotClustered || code == codeNoTier) && config.Replicas > 1:
-			config.Replicas = 1
-		case code == codeNoPeers && config.Replicas == 3:
-			config.Replicas = 2
-		case code == codeInvalidStream && config.Duplicates != 0:
-			config.Duplicates = 0
-		case code == codeMaxBytesRequired && config.MaxBytes == 0:
-			config.MaxBytes = maxQueueBytes
-		case code != 0 && config.MaxBytes > 1<<20: // the account or the server has less room
-			config.MaxBytes /= 4
-		case code != 0:
-			return nil, connector.Explain(err, "create a stream that fits the server's limits, and name it with remote")
-		default:
-			return stream, err
-		}
-	}
 }
 
 // checkConsumer verifies that a trigger can have its consumer. Until the trigger is stored, a
@@ -255,4 +175,6 @@ func (c *client) Close() {
 	if c.js != nil {
 		c.js.Conn().Close()
 	}
+	c.close()
+	c.watching.Wait()
 }

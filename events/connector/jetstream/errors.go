@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,16 +16,25 @@ import (
 
 // The server's codes for which the library has no names.
 const (
+	codeAccountFull      = 10002
 	codeNoPeers          = 10005
+	codeNoLeader         = 10008
+	codeServerFull       = 10023
 	codeMaxConsumers     = 10026
 	codeInvalidStream    = 10052
+	codeMessageTooLarge  = 10054
 	codeNotClustered     = 10074
+	codeStoreFailed      = 10077
+	codeHeaderTooLarge   = 10097
 	codeWorkQueueTaken   = 10099
 	codeWorkQueueOverlap = 10100
 	codeWorkQueueStart   = 10101
+	codeSealed           = 10109
 	codeMaxBytesRequired = 10113
 	codeNoTier           = 10120
 	codeMaxAckPending    = 10121
+	codeDuplicatePending = 10158
+	codeTooManyRequests  = 10167
 )
 
 var errLost = connector.Explain(errors.New("the connection is lost"), "check that nats-server runs")
@@ -34,6 +44,23 @@ func codeOf(err error) jetstream.ErrorCode {
 		return e.ErrorCode
 	}
 	return 0
+}
+
+// isRefusal reports whether the error of a publish proves that the stream has not stored the message.
+// The listed answers are those that nats-server gives before it proposes a message to the replicas, or
+// as the result of storing it. An error that is not listed, such as one of a later version, proves nothing.
+func isRefusal(err error) bool {
+	answer, ok := errors.AsType[*jetstream.APIError](err)
+	if !ok {
+		return errors.Is(err, jetstream.ErrNoStreamResponse) // no server has taken it
+	}
+	switch answer.ErrorCode {
+	case codeAccountFull, codeMessageTooLarge, codeHeaderTooLarge, codeSealed, codeTooManyRequests:
+		return true
+	case codeStoreFailed: // the code also stands for a failure of the leader's disk, when the other replicas have the message
+		return slices.Contains([]string{"maximum messages exceeded", "maximum bytes exceeded", "maximum messages per subject exceeded"}, answer.Description)
+	}
+	return false
 }
 
 // denial is a missing permission. The server reports it apart from the request, which gets no answer.
@@ -87,6 +114,8 @@ func (c *client) explain(err error) error {
 	switch code := codeOf(err); {
 	case silent:
 		remedy = "check that this is the client port of a running server, and that the user may publish to " + c.api() + ">"
+	case errors.Is(err, errPending):
+		remedy = "check that the stream has a leader and room; NATS 2.10 may keep this answer for the same deduplication key until its duplicate window ends"
 	case errors.Is(err, nats.ErrSecureConnWanted) && c.server.Password != "":
 		remedy = "the server has no TLS; turn that on or, to send the credentials in the clear, use nats://HOST?mechanism=plain"
 	case errors.Is(err, nats.ErrSecureConnWanted):
@@ -99,6 +128,8 @@ func (c *client) explain(err error) error {
 		remedy = "set remote to a name without dots"
 	case errors.Is(err, jetstream.ErrInvalidConsumerName), errors.Is(err, jetstream.ErrNotPullConsumer):
 		remedy = "set group to the name of a pull consumer, without dots"
+	case code == codeNoLeader:
+		remedy = "check that most of the cluster's servers run, and reach each other"
 	case code == codeMaxConsumers:
 		remedy = "delete a consumer, or raise max_consumers for the stream or the account"
 	case code == codeWorkQueueTaken, code == codeWorkQueueOverlap:

@@ -3,7 +3,6 @@ package jetstream
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -102,95 +101,6 @@ func retryingMs(r *clusterpb.Retry, deliveries uint64) (ms int64) {
 		ms += (least + backoff.Exponential(least, most, n)).Milliseconds() / 2
 	}
 	return ms
-}
-
-// Append implements connector.Producer.
-func (c *client) Append(ctx context.Context, f *connector.Feed, txn *eventspb.Txn, messages []*eventspb.Message) ([]*eventspb.Receipt, error) {
-	js, err := c.connect(ctx)
-	if err != nil {
-		return nil, connector.Declined(err)
-	} else if !js.Conn().IsConnected() {
-		return nil, connector.Declined(errLost)
-	}
-	subject, err := c.subject(ctx, js, f)
-	if err != nil {
-		return nil, err
-	}
-	all := make([]*nats.Msg, len(messages))
-	appends := txn.GetAppends()
-	request := cmp.Or(txn.GetDedup(), rand.Text())
-	for i, m := range messages {
-		all[i] = &nats.Msg{Subject: subject, Data: m.GetBody(), Header: nats.Header{}}
-		m.Body = nil
-		all[i].Header.Set(envelopeHeader, base64.RawStdEncoding.EncodeToString(events.Encode(m)))
-		dedup := cmp.Or(appends[i].GetDedup(), fmt.Sprintf("%s#%d", request, i))
-		all[i].Header.Set(jetstream.MsgIDHeader, base64.RawStdEncoding.EncodeToString([]byte(dedup)))
-		switch limit := js.Conn().MaxPayload(); {
-		case appends[i].GetDelayMs() > 0:
-			return nil, fmt.Errorf("a delay is %w by JetStream", connector.ErrRefused)
-		case m.GetKey() != "" && !f.Source.GetOrdered():
-			return nil, fmt.Errorf("order by key is %w by JetStream; leave the key out, or make the whole queue ordered", connector.ErrRefused)
-		case int64(all[i].Size()) > limit && limit > 0:
-			return nil, fmt.Errorf("a message of over %d bytes is %w by the server; raise its max_payload", limit, connector.ErrRefused)
-		}
-	}
-	futures := make([]jetstream.PubAckFuture, len(all))
-	sent := time.Now()
-	for i, m := range all {
-		if futures[i], err = js.PublishMsgAsync(m); err != nil {
-			return nil, c.explain(err)
-		}
-	}
-	receipts := make([]*eventspb.Receipt, len(all))
-	refused := 0
-	for i := 0; i < len(futures); {
-		select {
-		case ack := <-futures[i].Ok():
-			receipts[i] = &eventspb.Receipt{Seq: ack.Sequence, Id: messages[i].GetId(), Duplicate: ack.Duplicate}
-			i++
-		case err = <-futures[i].Err():
-			c.subjects.Delete(f.Group)
-			if codeOf(err) == 0 && !errors.Is(err, jetstream.ErrNoStreamResponse) {
-				return nil, c.explain(err)
-			}
-			i = i + 1
-			refused = refused + 1
-		case <-time.After(pullWait / 10):
-			d := c.denied.Load()
-			denied := d != nil && d.at.After(sent) && d.subject == subject
-			if i == 0 && denied {
-				return nil, connector.Declined(d.error)
-			}
-		case <-ctx.Done():
-			return nil, c.explain(ctx.Err())
-		}
-	}
-	if refused == 0 {
-		return receipts, nil
-	} else if err = connector.Explain(fmt.Errorf("stream %s: %w", f.Remote, err), "check the stream and its limits with `nats stream info`"); refused == len(all) {
-		err = connector.Declined(err)
-	}
-	return nil, err
-}
-
-// subject returns a subject that the feed's stream stores.
-func (c *client) subject(ctx context.Context, js jetstream.JetStream, f *connector.Feed) (string, error) {
-	if known, ok := c.subjects.Load(f.Group); ok {
-		return known.(string), nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	stream, err := js.Stream(ctx, f.Remote)
-	if err != nil {
-		return "", connector.Declined(c.explainStream(f, err))
-	}
-	subjects := stream.CachedInfo().Config.Subjects
-	if len(subjects) == 0 {
-		return "", fmt.Errorf("publishing is %w: stream %s has no subject", connector.ErrRefused, f.Remote)
-	}
-	subject := strings.NewReplacer("*", "covey", ">", "covey").Replace(subjects[0])
-	c.subjects.Store(f.Group, subject)
-	return subject, nil
 }
 
 // Lease implements connector.Receiver. A lease is a delayed negative acknowledgment, which an

@@ -344,3 +344,14 @@ func TestIntegrationAGapBeforeTheFirstRunIsReported(t *testing.T) {
 	r.consume()
 	r.await("c", "between sequences 2 and 2")
 }
+
+func TestIntegrationAQueueOnAnInterestStreamKeepsEarlyMessages(t *testing.T) {
+	testenv.Slow(t)
+	r := newRig(t, "", "", "")
+	r.must(nil, r.admin.DeleteStream(t.Context(), "S"))
+	r.stream(jetstream.StreamConfig{Retention: jetstream.InterestPolicy})
+	r.feed = connector.FeedOf(&clusterpb.Trigger{App: "a", Name: "t"}, &clusterpb.Source{Kind: "queue", App: "a", Name: "q", Connection: "c", Remote: "S"})
+	r.must(r.Append(t.Context(), r.feed, &eventspb.Txn{Appends: []*eventspb.Append{{}}}, []*eventspb.Message{{Id: "m", Body: []byte("early")}}))
+	r.consume()
+	r.await("early", "")
+}

@@ -8,7 +8,6 @@ package kafka
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -26,11 +25,10 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/covey-dev/covey/events/connector"
+	"github.com/covey-dev/covey/internal/failover"
 )
 
 const (
-	// dialTimeout includes the TLS handshake.
-	dialTimeout = 10 * time.Second
 	// retryTimeout is short, so that a status has a request's error and not only a timeout.
 	retryTimeout = 2 * time.Second
 	// maxUnsent bounds the records that wait for a broker. Beyond it, publishers wait.
@@ -45,11 +43,12 @@ func Engine() connector.Engine {
 // client implements [connector.Client] and [connector.Producer].
 type client struct {
 	server *connector.Server
+	seeds  *failover.Hosts[string]
 	// logins holds the SASL mechanisms to try, in order. Without a user, it has one empty entry.
 	logins  [][]sasl.Mechanism
 	session atomic.Pointer[session]
 	// producer is apart from the session, because some refusals end it for good.
-	producer atomic.Pointer[kgo.Client]
+	producer atomic.Pointer[producer]
 	// consumers counts those that share maxHeld.
 	consumers atomic.Int64
 	// longSession means that the broker has refused sessionTimeout.
@@ -68,16 +67,17 @@ func open(s *connector.Server) (connector.Client, error) {
 			return nil, fmt.Errorf("a Kafka URL has no parameter %q, only mechanism", name)
 		}
 	}
+	c := &client{server: s, seeds: failover.NewHosts(s.Addresses...)}
 	want := strings.ToUpper(s.Query.Get("mechanism"))
 	switch {
 	case s.Path != "":
 		return nil, errors.New("a Kafka URL has no path; name the topic in the trigger or stream")
 	case s.User == "" && s.Password == "" && want == "":
-		return &client{server: s, logins: [][]sasl.Mechanism{nil}}, nil
+		c.logins = [][]sasl.Mechanism{nil}
+		return c, nil
 	case s.User == "" || s.Password == "":
 		return nil, errors.New("SASL needs a user and a password; use kafka://USER@HOST with --password-secret")
 	}
-	c := &client{server: s}
 	auth := scram.Auth{User: s.User, Pass: s.Password}
 	for _, m := range []sasl.Mechanism{auth.AsSha512Mechanism(), auth.AsSha256Mechanism(), plain.Auth{User: s.User, Pass: s.Password}.AsMechanism()} {
 		// PLAIN reveals the password, so it needs TLS or the user's consent.
@@ -101,7 +101,7 @@ func (c *client) connect(ctx context.Context) (*session, error) {
 	var failure error
 	for _, login := range c.logins {
 		options := []kgo.Opt{
-			kgo.SeedBrokers(c.server.Addresses...), kgo.Dialer(c.dial), kgo.SASL(login...), kgo.ClientID("covey"), kgo.DisableClientMetrics(),
+			kgo.SeedBrokers(anySeed), kgo.Dialer(c.dial), kgo.SASL(login...), kgo.ClientID("covey"), kgo.DisableClientMetrics(),
 			kgo.MetadataMinAge(time.Second), kgo.MetadataMaxAge(time.Minute),
 		}
 		cl, err := kgo.NewClient(append([]kgo.Opt{
@@ -127,25 +127,6 @@ func (c *client) connect(ctx context.Context) (*session, error) {
 	return nil, c.explain(failure)
 }
 
-func (c *client) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
-	defer cancel()
-	conn, err := c.server.Dial(ctx, network, address)
-	if err != nil {
-		return nil, dialError{err, "check the address, and that the broker is running"}
-	} else if !c.server.Secure {
-		return conn, nil
-	}
-	config := c.server.TLS.Clone()
-	config.ServerName, _, _ = net.SplitHostPort(address) // Dial has parsed it
-	secure := tls.Client(conn, config)
-	if err := secure.HandshakeContext(ctx); err != nil {
-		_ = conn.Close()
-		return nil, handshakeError(address, err)
-	}
-	return secure, nil
-}
-
 // Check implements [connector.Client].
 func (c *client) Check(ctx context.Context, f *connector.Feed) error {
 	if f != nil && f.Source.GetRetentionMs() != 0 {
@@ -157,12 +138,7 @@ func (c *client) Check(ctx context.Context, f *connector.Feed) error {
 	}
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{}
-	var found kmsg.Response
-	for _, seed := range s.SeedBrokers() { // the advertised addresses may be the problem
-		if found, err = seed.RetriableRequest(ctx, req); err == nil {
-			break
-		}
-	}
+	found, err := s.SeedBrokers()[0].RetriableRequest(ctx, req) // the advertised addresses may be the problem
 	if err != nil {
 		return c.explain(err)
 	}

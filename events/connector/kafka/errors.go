@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/connector"
 )
 
@@ -86,8 +85,6 @@ func (c *client) explainTopic(f *connector.Feed, err error) error {
 		return connector.Explain(err, "raise the broker's group.max.size to the number of nodes")
 	case errors.Is(err, kerr.InvalidSessionTimeout):
 		return connector.Explain(err, "lower the broker's group.min.session.timeout.ms to 45000")
-	case errors.Is(err, kerr.MessageTooLarge), errors.Is(err, kerr.InvalidRecord):
-		return fmt.Errorf("%w: topic %s: %w; an event must fit in 1 MB and in max.message.bytes, and needs a key if the topic is compacted", events.ErrInvalid, f.Remote, err)
 	}
 	return c.explain(err)
 }

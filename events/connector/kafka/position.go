@@ -226,6 +226,11 @@ func (s *session) commit(ctx context.Context, t *topic, member string, generatio
 	if err != nil {
 		return err
 	}
+	return refusalOf(resp)
+}
+
+// refusalOf returns the first error in the answer to a commit, which has one for each partition.
+func refusalOf(resp *kmsg.OffsetCommitResponse) error {
 	for _, one := range resp.Topics {
 		if i := slices.IndexFunc(one.Partitions, func(p kmsg.OffsetCommitResponseTopicPartition) bool { return p.ErrorCode != 0 }); i >= 0 {
 			return kerr.ErrorForCode(one.Partitions[i].ErrorCode)

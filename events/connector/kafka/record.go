@@ -1,17 +1,13 @@
 package kafka
 
 import (
-	"context"
 	"encoding/base64"
-	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/covey-dev/covey/events"
@@ -27,73 +23,6 @@ const (
 
 // attrKeyEncoding tells a key that is not UTF-8 from the text that it becomes.
 const attrKeyEncoding = "key-encoding"
-
-var _ connector.Producer = (*client)(nil)
-
-// Append implements [connector.Producer]. A receipt has the offset in the record's partition, plus 1.
-func (c *client) Append(ctx context.Context, f *connector.Feed, txn *eventspb.Txn, messages []*eventspb.Message) ([]*eventspb.Receipt, error) {
-	records := make([]*kgo.Record, len(messages))
-	for i, m := range messages {
-		if txn.GetAppends()[i].GetDedup() != "" {
-			return nil, fmt.Errorf("a deduplication key is %w for %s, which is in Kafka; let the consumer skip repeated IDs", connector.ErrRefused, f.Name)
-		}
-		records[i] = recordOf(f.Remote, m)
-	}
-	err := c.produce(ctx, f, records)
-	if errors.Is(err, errReplaced) {
-		err = c.produce(ctx, f, records)
-	}
-	if err != nil {
-		return nil, err
-	}
-	receipts := make([]*eventspb.Receipt, len(records))
-	for i, r := range records {
-		receipts[i] = &eventspb.Receipt{Id: messages[i].GetId(), Seq: uint64(r.Offset) + 1}
-	}
-	return receipts, nil
-}
-
-// produce stores records. If the broker has refused them all, the error says so.
-func (c *client) produce(ctx context.Context, f *connector.Feed, records []*kgo.Record) error {
-	s, err := c.connect(ctx)
-	if err != nil {
-		return connector.Declined(err)
-	}
-	p := c.producer.Load()
-	for ; p == nil; p = c.producer.Load() {
-		fresh, err := kgo.NewClient(append([]kgo.Opt{
-			kgo.RetryTimeout(retryTimeout), kgo.ProducerLinger(0), kgo.MaxBufferedBytes(maxUnsent), kgo.AllowIdempotentProduceCancellation(),
-		}, s.options...)...)
-		if err != nil {
-			return fmt.Errorf("configure the Kafka producer: %w", err)
-		} else if !c.producer.CompareAndSwap(nil, fresh) {
-			fresh.Close()
-		}
-	}
-	results := p.ProduceSync(ctx, records...)
-	err = results.FirstErr()
-	refused := err != nil && !slices.ContainsFunc(results, func(r kgo.ProduceResult) bool { return !errors.Is(r.Err, err) })
-	// A user who may write no topic gets no producer ID, and the client would not ask again. Neither
-	// would it adopt a topic that was replaced.
-	if (errors.Is(err, kerr.ClusterAuthorizationFailed) || errors.Is(err, kerr.UnknownTopicID)) && c.producer.CompareAndSwap(p, nil) {
-		_ = p.Flush(ctx) // for the requests of other streams
-		p.Close()
-	}
-	switch {
-	case errors.Is(err, kerr.ClusterAuthorizationFailed), errors.Is(err, kerr.TopicAuthorizationFailed):
-		err = connector.Explain(err, "allow the user to write topic "+f.Remote)
-	case errors.Is(err, kerr.UnknownTopicID) && refused:
-		return errReplaced
-	case errors.Is(err, kerr.UnknownTopicOrPartition):
-		err = c.explainTopic(f, err)
-	default:
-		return c.explainTopic(f, err)
-	}
-	if refused {
-		return connector.Declined(err)
-	}
-	return err
-}
 
 func recordOf(topic string, m *eventspb.Message) *kgo.Record {
 	r := &kgo.Record{Topic: topic, Value: m.GetBody(), Timestamp: time.UnixMilli(m.GetTimeUnixMs()), Headers: []kgo.RecordHeader{

@@ -26,6 +26,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/covey-dev/covey/events/connector"
+	"github.com/covey-dev/covey/internal/failover"
 )
 
 // Engine describes PostgreSQL, from version 13.
@@ -34,7 +35,10 @@ func Engine() connector.Engine {
 }
 
 // client opens a connection for each operation, since they are seconds apart.
-type client struct{ config *pgconn.Config }
+type client struct {
+	config *pgconn.Config // without a host
+	hosts  *failover.Hosts[pgconn.FallbackConfig]
+}
 
 const (
 	// application is the name under which the server sees Covey.
@@ -87,25 +91,21 @@ func open(s *connector.Server) (connector.Client, error) {
 	config.BuildContextWatcherHandler = func(c *pgconn.PgConn) ctxwatch.Handler {
 		return &pgconn.DeadlineContextWatcherHandler{Conn: c.Conn(), DeadlineDelay: grace}
 	}
+	var hosts []pgconn.FallbackConfig
 	for _, address := range s.Addresses {
 		host, service, _ := net.SplitHostPort(address) // the connector has built it
 		port, err := strconv.ParseUint(service, 10, 16)
 		if err != nil || strings.HasPrefix(host, "/") {
 			return nil, fmt.Errorf("%q is not HOST:PORT", address)
 		}
-		next := &pgconn.FallbackConfig{Host: host, Port: uint16(port)}
+		next := pgconn.FallbackConfig{Host: host, Port: uint16(port)}
 		if s.Secure || mode != "disable" {
 			next.TLSConfig = s.TLS.Clone()
 			next.TLSConfig.ServerName = host
 		}
-		config.Fallbacks = append(config.Fallbacks, next)
+		hosts = append(hosts, next)
 	}
-	first := config.Fallbacks[0]
-	config.Host = first.Host
-	config.Port = first.Port
-	config.TLSConfig = first.TLSConfig
-	config.Fallbacks = config.Fallbacks[1:]
-	return client{config}, nil
+	return client{config, failover.NewHosts(hosts...)}, nil
 }
 
 // Close implements connector.Client.

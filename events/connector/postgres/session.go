@@ -11,6 +11,7 @@ import (
 
 	"github.com/covey-dev/covey/events/connector"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/failover"
 )
 
 // session is one connection.
@@ -26,7 +27,18 @@ func (c client) connect(ctx context.Context, replication bool) (session, error) 
 	}
 	ctx, cancel := context.WithTimeout(ctx, silence)
 	defer cancel()
-	conn, err := pgconn.ConnectConfig(ctx, config)
+	// A standby fails the login, so the winner is a primary. The library would try the hosts in turn.
+	conn, err := failover.Connect(ctx, c.hosts, func(ctx context.Context, host pgconn.FallbackConfig) (*pgconn.PgConn, error) {
+		one := config.Copy()
+		one.Host = host.Host
+		one.Port = host.Port
+		one.TLSConfig = host.TLSConfig
+		conn, err := pgconn.ConnectConfig(ctx, one)
+		if failed, ok := errors.AsType[*pgconn.ConnectError](err); ok {
+			err = loginError{failed.Unwrap()} // without the user and the database, which are the same for all hosts
+		}
+		return conn, err
+	}, func(late *pgconn.PgConn) { session{late}.close() })
 	if err == nil && !replication && conn.ParameterStatus("server_encoding") == "SQL_ASCII" {
 		if err = conn.Exec(ctx, "SET client_encoding = SQL_ASCII").Close(); err != nil { // names need not be UTF-8 either
 			session{conn}.close()
@@ -34,6 +46,11 @@ func (c client) connect(ctx context.Context, replication bool) (session, error) 
 	}
 	return session{conn}, explain(err)
 }
+
+// loginError is a failure to open a session on one host.
+type loginError struct{ error }
+
+func (e loginError) Unwrap() error { return e.error }
 
 // close does nothing for the zero session.
 func (s session) close() {
@@ -73,10 +90,15 @@ func explain(err error) error {
 	} else if untrusted, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return errdefs.WithRemedy(untrusted, "use a host name that the certificate has, and pass the server's CA with --server-ca; "+
 			"or add ?sslmode=no-verify to the URL to trust any server")
-	} else if connect, ok := errors.AsType[*pgconn.ConnectError](err); ok {
-		return connector.Explain(connect.Unwrap(), "check the address and listen_addresses; a server without TLS needs postgres:// with ?sslmode=disable")
+	} else if _, ok := errors.AsType[loginError](err); ok && !explained(err) {
+		return connector.Explain(err, "check the address and listen_addresses; a server without TLS needs postgres:// with ?sslmode=disable")
 	}
 	return err
+}
+
+func explained(err error) bool {
+	_, remedy := errdefs.Explain(err, "")
+	return remedy != ""
 }
 
 func literal(text string) string { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }

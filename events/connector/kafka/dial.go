@@ -1,0 +1,81 @@
+package kafka
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/covey-dev/covey/events/connector"
+	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/failover"
+)
+
+const (
+	// anySeed is the only seed that the library knows, and stands for whichever host of the URL answers.
+	// The library would give each seed its turn for ever, and wait for a dead one each time.
+	anySeed = "seed.invalid:9092"
+	// connectTimeout ends before the caller of a status gives up, so that the library learns that a broker
+	// is unreachable, and looks for a new coordinator. It leaves time to send a lost packet twice more.
+	connectTimeout = 4 * time.Second
+	// handshakeTimeout bounds the TLS handshake, and a seed's first answer.
+	handshakeTimeout = 10 * time.Second
+)
+
+// dial connects to a broker, or to [anySeed].
+func (c *client) dial(ctx context.Context, _, address string) (net.Conn, error) {
+	if address == anySeed && c.seeds.Len() == 1 {
+		address = c.server.Addresses[0]
+	} else if address == anySeed {
+		var err error
+		if address, err = failover.Connect(ctx, c.seeds, c.probe, func(string) {}); err != nil {
+			return nil, err
+		}
+	}
+	return c.dialHost(ctx, address)
+}
+
+// probe returns address if a broker answers there. It takes a connection of its own, because a
+// listener with SASL answers only one such request before the login.
+func (c *client) probe(ctx context.Context, address string) (string, error) {
+	conn, err := c.dialHost(ctx, address)
+	if err != nil {
+		return "", err
+	}
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	defer cancel()
+	request := kmsg.NewRequestFormatter(kmsg.FormatterClientID("covey")).AppendRequest(nil, kmsg.NewPtrApiVersionsRequest(), 0)
+	if err := connector.Probe(ctx, conn, request); err != nil {
+		return "", fmt.Errorf("%s does not answer: %w", address, err)
+	}
+	return address, nil
+}
+
+func (c *client) dialHost(ctx context.Context, address string) (net.Conn, error) {
+	connecting, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	conn, err := c.server.Dial(connecting, "tcp", address)
+	if err != nil && connecting.Err() != nil && ctx.Err() == nil {
+		// The library would take an error of a context for its caller's, and keep using this broker.
+		silent := fmt.Errorf("%s does not answer", address)
+		err = errdefs.New(&net.OpError{Op: "dial", Net: "tcp", Err: silent}, silent.Error())
+	}
+	if err != nil {
+		return nil, dialError{err, "check the address, and that the broker is running"}
+	} else if !c.server.Secure {
+		return conn, nil
+	}
+	config := c.server.TLS.Clone()
+	config.ServerName, _, _ = net.SplitHostPort(address) // Dial has parsed it
+	secure := tls.Client(conn, config)
+	ctx, cancel = context.WithTimeout(ctx, handshakeTimeout)
+	defer cancel()
+	if err := secure.HandshakeContext(ctx); err != nil {
+		_ = conn.Close()
+		return nil, handshakeError(address, err)
+	}
+	return secure, nil
+}
