@@ -14,12 +14,10 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/caddyserver/certmagic"
 	"go.uber.org/zap"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
@@ -35,10 +33,6 @@ const (
 
 	// orderTimeout bounds one order, which delays those of other domains.
 	orderTimeout = 3 * time.Minute
-	// CAs allow only a few failed validations per hour, so retries are slow.
-	minRetry, maxRetry = 2 * time.Minute, 6 * time.Hour
-	// maxError bounds the text of a failure, which the CA chooses and the state stores.
-	maxError = 600
 )
 
 // ACMEConfig selects a CA and the challenges that the nodes can answer.
@@ -68,6 +62,9 @@ type ACME struct {
 	cache  *certmagic.Cache // required by certmagic, and always empty
 	magic  *certmagic.Config
 	issuer *certmagic.ACMEIssuer
+	// retryGap is the least time between the retries of any two domains. Lead owns nextRetry.
+	retryGap  time.Duration
+	nextRetry time.Time
 }
 
 // NewACME returns an ACME client without contacting the CA. The caller must close it.
@@ -97,6 +94,9 @@ func NewACME(store *Store, cfg ACMEConfig) (*ACME, error) {
 		template.HTTPProxy = func(*http.Request) (*url.URL, error) { return url.Parse(cfg.Proxy) }
 	}
 	a := &ACME{store: store}
+	if template.CA == certmagic.LetsEncryptProductionCA {
+		a.retryGap = letsEncryptRetryGap
+	}
 	a.cache = certmagic.NewCache(certmagic.CacheOptions{
 		Logger: quiet, GetConfigForCert: func(certmagic.Certificate) (*certmagic.Config, error) { return a.magic, nil },
 	})
@@ -147,7 +147,11 @@ func (a *ACME) next(view *state.View) (due *clusterpb.Domain, wait time.Duration
 	now := a.store.Clock.Now()
 	wait = time.Minute // the clock may jump
 	for d := range view.Domains() {
-		if left := time.UnixMilli(d.GetOrderUnixMs()).Sub(now); !d.GetManual() && left < wait {
+		left := time.UnixMilli(d.GetOrderUnixMs()).Sub(now)
+		if gap := a.nextRetry.Sub(now); d.GetFailures() > 0 && gap > 0 {
+			left = max(left, gap)
+		}
+		if !d.GetManual() && left < wait {
 			due = d
 			wait = left
 		}
@@ -161,6 +165,9 @@ func (a *ACME) next(view *state.View) (due *clusterpb.Domain, wait time.Duration
 // renew places one order and stores its outcome. It retries the write and not the order,
 // because CAs limit how many certificates they issue.
 func (a *ACME) renew(ctx context.Context, d *clusterpb.Domain) {
+	if d.GetFailures() > 0 {
+		a.nextRetry = a.store.Clock.Now().Add(a.retryGap)
+	}
 	cert, failure := a.order(ctx, d.GetName())
 	if ctx.Err() != nil {
 		return // the next leader starts over
@@ -183,23 +190,6 @@ func (a *ACME) renew(ctx context.Context, d *clusterpb.Domain) {
 			return
 		}
 	}
-}
-
-// afterOrder returns a copy of d with the outcome of an order and the time of the next.
-func afterOrder(d *clusterpb.Domain, cert *clusterpb.Certificate, failure error, now time.Time) *clusterpb.Domain {
-	d = proto.CloneOf(d)
-	if failure == nil {
-		d.Certificate = cert
-		d.Failures = 0
-		d.LastError = ""
-		d.OrderUnixMs = now.UnixMilli() + (cert.GetExpiresUnixMs()-now.UnixMilli())*2/3
-		return d
-	}
-	text := failure.Error()
-	d.LastError = strings.ToValidUTF8(text[:min(len(text), maxError)], "")
-	d.OrderUnixMs = now.Add(backoff.Delay(minRetry, maxRetry, int(d.GetFailures()))).UnixMilli()
-	d.Failures++
-	return d
 }
 
 // order gets a certificate for a new key.
