@@ -9,8 +9,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-
-	"golang.org/x/sys/unix"
 )
 
 // mode is a combination of isolation mechanisms. Cgroups are handled separately,
@@ -76,10 +74,8 @@ func (m mode) limitsProcesses() bool {
 	if !m.userns {
 		return m.uids
 	}
-	var name unix.Utsname
 	var major, minor int
-	_ = unix.Uname(&name) // an unknown release counts as old
-	_, _ = fmt.Sscanf(unix.ByteSliceToString(name.Release[:]), "%d.%d", &major, &minor)
+	_, _ = fmt.Sscanf(kernelRelease(), "%d.%d", &major, &minor) // an unknown release counts as old
 	return major > 5 || major == 5 && minor >= 14
 }
 
@@ -129,7 +125,9 @@ func (s *Sandbox) describe(failed []error) {
 	if d.Level == LevelNone {
 		s.warn("functions can read every file that the daemon can, including its data directory")
 	}
-	switch {
+	switch old := checkMounts(); {
+	case !s.mode.namespaces && old != nil:
+		d.Remedy = old.Error()
 	case !s.mode.namespaces && os.Geteuid() != 0:
 		d.Remedy = userNamespaceRemedy(os.DirFS("/proc/sys"))
 	case !s.mode.namespaces:

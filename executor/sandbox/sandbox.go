@@ -70,6 +70,9 @@ func New(cfg Config) (*Sandbox, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
+	if err := checkKernel(); err != nil {
+		return nil, err
+	}
 	unix.Umask(0o022)
 	return newWith(cfg, modesFor(os.Geteuid()))
 }

@@ -187,6 +187,8 @@ var (
 	// ErrClosed is returned by Start after Close.
 	ErrClosed = errors.New("sandbox is closed")
 
+	// ErrOldKernel is wrapped by New's error if the kernel lacks what every instance needs.
+	ErrOldKernel = errors.New("a node needs Linux 5.12 or later")
 	// ErrUnsupported is wrapped by New's error if this machine cannot start instances.
 	ErrUnsupported = errors.New("sandbox not supported on this machine")
 )
