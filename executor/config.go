@@ -43,8 +43,9 @@ type Config struct {
 	Input InputFunc
 	// Runtimes lists the available runtimes other than "go". See [runtimes.Detect].
 	Runtimes []runtimes.Runtime
-	// JavaTrust is [runtimes.Config.JavaTrust].
-	JavaTrust func(bundle []byte) []byte
+	// Authorities and JavaTrust are those of [runtimes.Config].
+	Authorities []byte
+	JavaTrust   func(bundle []byte) []byte
 	// Host serves host calls from functions. If nil, they are all refused.
 	Host func(ctx context.Context, caller Guest, call *plugins.HostCall) (*plugins.HostReply, error)
 	// Unseal returns what an instance starts with. It may block. Optional.

@@ -94,8 +94,8 @@ func New(cfg Config) (*Executor, error) {
 	}
 	var e *Executor
 	pool, err := runtimes.New(runtimes.Config{
-		JavaTrust: cfg.JavaTrust,
-		DataDir:   cfg.DataDir, Sandbox: cfg.Sandbox, Code: cfg.Code, Runtimes: cfg.Runtimes, Logger: cfg.Logger,
+		Authorities: cfg.Authorities, JavaTrust: cfg.JavaTrust,
+		DataDir: cfg.DataDir, Sandbox: cfg.Sandbox, Code: cfg.Code, Runtimes: cfg.Runtimes, Logger: cfg.Logger,
 		Charge: func(p *sandbox.Process) { e.chargeHelper(p) },
 	})
 	if err != nil {

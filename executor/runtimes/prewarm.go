@@ -109,19 +109,7 @@ func startRuntime(ctx context.Context, box *sandbox.Sandbox, rt *Runtime, spec s
 }
 
 // DefaultEnvironment returns the variables that a function has unless it sets them itself.
-func DefaultEnvironment() map[string]string {
-	env := map[string]string{"PATH": systemPath, "USER": "covey", "LOGNAME": "covey"}
-	for _, bundle := range []string{"/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem"} {
-		if _, err := os.Stat(bundle); err == nil {
-			// Node.js and many Python libraries would otherwise trust only their own list.
-			env["SSL_CERT_FILE"] = bundle
-			env["REQUESTS_CA_BUNDLE"] = bundle
-			env["NODE_OPTIONS"] = "--use-openssl-ca"
-			break
-		}
-	}
-	return env
-}
+func DefaultEnvironment() map[string]string { return toolchain{}.environment() }
 
 // discard kills the process and closes its descriptors.
 func (p *prewarmed) discard() {

@@ -56,7 +56,9 @@ func fileStamp(info os.FileInfo, err error) string {
 func (t toolchain) environment() map[string]string {
 	env := map[string]string{}
 	maps.Copy(env, t.env)
-	maps.Copy(env, DefaultEnvironment())
+	maps.Copy(env, trustEnvironment(t.bundle()))
+	env["USER"] = "covey"
+	env["LOGNAME"] = "covey"
 	env["PATH"] = t.path()
 	return env
 }

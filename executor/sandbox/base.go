@@ -79,15 +79,10 @@ func (p *plan) enterBase() error {
 	return nil
 }
 
-// keptDirs returns the directories that the second root takes from the first. They include the node's
-// trust stores, which have the authority for intercepted calls.
+// keptDirs returns the directories that the second root takes from the first. They do not include the node's
+// trustDirs, which hold the settings of its own TLS libraries.
 func (p *plan) keptDirs() []string {
 	kept := []string{identityDir}
-	for _, dir := range trustDirs {
-		if strings.HasPrefix(dir, "/etc/") && p.layout.visible(dir) {
-			kept = append(kept, dir)
-		}
-	}
 	for _, path := range slices.Concat(p.layout.dirs, p.spec.ReadPaths, p.spec.WritePaths) {
 		name, _, _ := strings.Cut(path[1:], "/")
 		replaced := name == "" || name == "etc" || slices.Contains(systemDirs, "/"+name)

@@ -17,6 +17,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/covey-dev/covey/internal/cabundle"
 )
 
 // Authority issues the certificates of intercepted connections. Only this node's instances
@@ -71,7 +73,7 @@ func (a *Authority) TLS() *tls.Config {
 func (a *Authority) TrustStores(bundle string) map[string][]byte {
 	stores := map[string][]byte{}
 	for path, add := range map[string]func([]byte) []byte{
-		bundle: a.addToPEM, "/etc/ssl/certs/java/cacerts": a.addToJKS, "/etc/pki/java/cacerts": a.addToJKS,
+		bundle: func([]byte) []byte { return a.Bundle() }, "/etc/ssl/certs/java/cacerts": a.addToJKS, "/etc/pki/java/cacerts": a.addToJKS,
 	} {
 		path, _ = filepath.EvalSymlinks(path)
 		if content, err := os.ReadFile(path); err == nil {
@@ -80,6 +82,9 @@ func (a *Authority) TrustStores(bundle string) map[string][]byte {
 	}
 	return stores
 }
+
+// Bundle returns the authority and those that the node trusts, in PEM.
+func (a *Authority) Bundle() []byte { return a.addToPEM(cabundle.Read()) }
 
 func (a *Authority) addToPEM(bundle []byte) []byte {
 	return append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: a.root.Raw}), bundle...)
