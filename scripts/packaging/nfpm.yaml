@@ -17,6 +17,7 @@ contents:
   - {src: covey.service, dst: /usr/lib/systemd/system/covey.service}
   - {dst: /etc/covey, type: dir}
   - {src: node.yaml, dst: /etc/covey/node.yaml, type: config|noreplace, file_info: {mode: 0600}} # it may hold a join token
+  - {src: node.env, dst: /etc/covey/node.env, type: config|noreplace, file_info: {mode: 0600}} # it may hold credentials
   - {src: completions/covey.bash, dst: /usr/share/bash-completion/completions/covey}
   - {src: completions/covey.fish, dst: /usr/share/fish/vendor_completions.d/covey.fish}
   - {src: completions/covey.zsh, dst: /usr/share/zsh/vendor-completions/_covey, packager: deb}

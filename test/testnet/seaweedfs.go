@@ -4,6 +4,9 @@ package testnet
 
 import (
 	"net"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"os/exec"
 	"strings"
@@ -11,11 +14,18 @@ import (
 	"testing"
 
 	"github.com/covey-dev/covey/test/loopback"
+	"github.com/covey-dev/covey/test/s3test"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
 // The credentials that [SeaweedFS] accepts.
 const S3Key, S3Secret = "covey", "covey-test-secret"
+
+// signedCurl holds the flags with which curl signs a request to [SeaweedFS].
+var signedCurl = []string{
+	"--silent", "--fail", "--noproxy", "*", "--max-time", "30", "--aws-sigv4", "aws:amz:us-east-1:s3", "--user", S3Key + ":" + S3Secret,
+	"-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD",
+}
 
 // SeaweedFS runs an S3 store on loopback until the test ends, and returns its URL. It has
 // one bucket, named "covey".
@@ -41,11 +51,30 @@ func SeaweedFS(t *testing.T) string {
 	cmd.Dir = dir
 	cmd.Env = []string{"HOME=" + dir, "TMPDIR=" + dir}
 	cmd.SysProcAttr = &syscall.SysProcAttr{}
-	url := "http://" + address
+	endpoint := "http://" + address
 	// The probe creates the bucket and waits until a volume accepts writes.
-	(&Net{t: t}).serve(cmd, "sh", "-c", `curl "$@" -X PUT "$0"; head -c 9999 /dev/zero | curl "$@" -X PUT --data-binary @- "$0/ready"`, url+"/covey",
-		"--silent", "--fail", "--noproxy", "*", "--max-time", "30", "--aws-sigv4", "aws:amz:us-east-1:s3", "--user", S3Key+":"+S3Secret,
-		"-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD")
+	probe := []string{"sh", "-c", `curl "$@" -X PUT "$0"; head -c 9999 /dev/zero | curl "$@" -X PUT --data-binary @- "$0/ready"`, endpoint + "/covey"}
+	(&Net{t: t}).serve(cmd, append(probe, signedCurl...)...)
 	t.Cleanup(func() { _ = cmd.Process.Kill() }) // a graceful stop takes many seconds
-	return url
+	return endpoint
+}
+
+// StrictSeaweedFS is [SeaweedFS] with the rules of [s3test.Strict], and with versioning for its bucket.
+func StrictSeaweedFS(t *testing.T) string {
+	t.Helper()
+	store, err := url.Parse(SeaweedFS(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	const enable = `<VersioningConfiguration xmlns="http://s3.amazonaws.com/doc/2006-03-01/"><Status>Enabled</Status></VersioningConfiguration>`
+	request := []string{"-X", "PUT", "-H", "Content-Type: application/xml", "-d", enable, store.String() + "/covey?versioning="}
+	if out, err := exec.Command("curl", append(request, signedCurl...)...).CombinedOutput(); err != nil {
+		t.Fatalf("turn on versioning: %v\n%s", err, out)
+	}
+	front := httptest.NewServer(s3test.Strict(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+		r.SetURL(store)
+		r.Out.Host = r.In.Host // it is signed
+	}}))
+	t.Cleanup(front.Close)
+	return front.URL
 }

@@ -202,6 +202,7 @@ func nameOf(url string) string {
 
 // watch keeps checking the store, so that an outage shows before a write fails.
 func (s *Store) watch(ctx context.Context) error {
+	deletionTested := false
 	for ok := true; ok; ok = backoff.Sleep(ctx, checkInterval) {
 		if !s.usesRemote() {
 			continue
@@ -209,6 +210,9 @@ func (s *Store) watch(ctx context.Context) error {
 		_, err := s.connect(ctx)
 		if err == nil {
 			err = s.findMarker(ctx, s.client.Load())
+		}
+		if err == nil && !deletionTested && s.client.Load().Versioned() { // the first garbage is collected only after a day
+			deletionTested = s.client.Load().Test(ctx) == nil
 		}
 		switch before := s.problem.Swap(&err); {
 		case ctx.Err() != nil:
@@ -228,6 +232,8 @@ type Status struct {
 	URL string
 	// Conflict is set if the node's flag names another store, or if a copy of the cluster uses this one.
 	Conflict error
+	// Retained is set if deleting frees no space.
+	Retained error
 }
 
 // Status returns nil if blobs are on the nodes' disks. Otherwise its Err says why the node cannot
@@ -241,6 +247,9 @@ func (s *Store) Status() *Status {
 	status := &Status{Usage: s.Usage(), URL: cmp.Or(shared, own) + "/" + string(s.cluster.ClusterID())}
 	if err := s.problem.Load(); err != nil && *err != nil {
 		status.Err = &blob.RemoteError{Cause: *err}
+	}
+	if remote := s.client.Load(); remote != nil {
+		status.Retained = remote.Retained()
 	}
 	if twin := s.twin.Load(); twin != nil {
 		status.Conflict = *twin

@@ -35,9 +35,11 @@ type Location struct {
 	timeout  time.Duration
 	// addressing says whether the bucket is part of the host name or of the path.
 	addressing minio.BucketLookupType
+	// keepVersions leaves the versions of deleted objects to the bucket's own rules.
+	keepVersions bool
 }
 
-// Parse reads s3://BUCKET/PATH?endpoint=URL&region=NAME&timeout=DURATION&addressing=virtual. Only
+// Parse reads s3://BUCKET/PATH?endpoint=URL&region=NAME&timeout=DURATION&addressing=virtual&versions=keep. Only
 // the bucket is required. Errors do not repeat the text, because it may contain a password.
 func Parse(text string) (Location, error) {
 	u, err := url.Parse(text)
@@ -69,12 +71,17 @@ func Parse(text string) (Location, error) {
 			if l.addressing == minio.BucketLookupAuto {
 				return l, fmt.Errorf("addressing %q must be virtual or path", value)
 			}
+		case "versions":
+			l.keepVersions = value == "keep"
+			if !l.keepVersions && value != "delete" {
+				return l, fmt.Errorf("versions %q must be delete or keep", value)
+			}
 		case "timeout":
 			if l.timeout, err = clock.ParseDuration(value); err != nil || l.timeout <= 0 {
 				return l, fmt.Errorf("timeout %q must be a duration such as 30s", value)
 			}
 		default:
-			return l, fmt.Errorf("unknown option %q; the options are endpoint, region, addressing and timeout", name)
+			return l, fmt.Errorf("unknown option %q; the options are endpoint, region, addressing, timeout and versions", name)
 		}
 	}
 	if l.addressing == minio.BucketLookupDNS && net.ParseIP(l.server().Hostname()) != nil {

@@ -7,7 +7,6 @@
 package s3store
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -19,6 +18,7 @@ import (
 	"net/http"
 	"os"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -33,13 +33,8 @@ const (
 	// A listing gets pages of so many keys, and may take so many timeouts in all. A folder may be huge.
 	lookupKeys, lookupTimeouts = 100, 4
 	folderKeys, folderTimeouts = 1000, 240
-	// uploadID is the metadata that tells which upload has created an object.
-	uploadID = "Covey-Upload"
 	// roleTimeout limits a request for a role's credentials. Outside AWS it gets no answer.
 	roleTimeout = 3 * time.Second
-	// An upload of unknown size starts with parts of partSize, and doubles that every
-	// partsPerSize parts. S3's 10,000 parts then hold its largest object.
-	partSize, partsPerSize = 16 << 20, 1250
 )
 
 // Store reads and writes the objects below a location. Names are relative to it, and the
@@ -50,6 +45,10 @@ type Store struct {
 	transport *http.Transport
 	// failFast means that a closed port is a mistake in the URL, rather than a restart.
 	failFast bool
+	partSize atomic.Int64
+	// versioned and retained are what Get and Delete have learned about the bucket.
+	versioned atomic.Bool
+	retained  atomic.Pointer[error]
 }
 
 // New returns a client, without contacting the server. Close it after use.
@@ -73,7 +72,9 @@ func New(at Location) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", at, err)
 	}
-	return &Store{at: at, core: core, transport: inner}, nil
+	s := &Store{at: at, core: core, transport: inner}
+	s.Expect(0)
+	return s, nil
 }
 
 // Close closes idle connections.
@@ -81,11 +82,15 @@ func (s *Store) Close() { s.transport.CloseIdleConnections() }
 
 // Put stores size bytes, at most 5 GiB. The server checks them against their SHA-256.
 func (s *Store) Put(ctx context.Context, name string, r io.ReaderAt, size int64, sum [sha256.Size]byte) error {
+	checksum, err := contentMD5(io.NewSectionReader(r, 0, size))
+	if err != nil {
+		return fmt.Errorf("read the content of %s: %w", s.at.Join(name), err)
+	}
 	w := s.watch(ctx, "write", name)
 	defer w.end()
 	return w.retry(func() error {
 		// The option turns off the signing of chunks, which would replace the sum.
-		_, err := s.core.PutObject(w.ctx, s.at.Bucket, w.key, w.body(r, size), size, "", hex.EncodeToString(sum[:]), minio.PutObjectOptions{DisableContentSha256: true})
+		_, err := s.core.PutObject(w.ctx, s.at.Bucket, w.key, w.body(r, size), size, checksum, hex.EncodeToString(sum[:]), minio.PutObjectOptions{DisableContentSha256: true})
 		return err
 	})
 }
@@ -99,6 +104,9 @@ func (s *Store) Get(ctx context.Context, name string) (io.ReadCloser, int64, err
 		return nil, 0, err
 	}
 	d.timer.Stop()
+	if version := d.info.VersionID; version != "" && version != "null" {
+		s.versioned.Store(true)
+	}
 	return d, d.info.Size, nil
 }
 
@@ -134,16 +142,17 @@ func (s *Store) List(ctx context.Context, prefix string, visit func(name string,
 	})
 }
 
-// Delete deletes an object, if it exists.
-func (s *Store) Delete(ctx context.Context, name string) error {
-	w := s.watch(ctx, "delete", name)
-	defer w.end()
-	return w.retry(func() error { return s.core.RemoveObject(w.ctx, s.at.Bucket, w.key, minio.RemoveObjectOptions{}) })
+// Test writes, lists, reads and deletes a small object. Afterwards [Store.Retained] is current.
+func (s *Store) Test(ctx context.Context) error {
+	impatient := &Store{at: s.at, core: s.core, transport: s.transport, failFast: true}
+	if err := impatient.test(ctx); err != nil {
+		return err
+	}
+	s.retained.Store(impatient.retained.Load())
+	return nil
 }
 
-// Test writes, lists, reads and deletes a small object.
-func (s *Store) Test(ctx context.Context) (err error) {
-	s = &Store{at: s.at, core: s.core, transport: s.transport, failFast: true}
+func (s *Store) test(ctx context.Context) (err error) {
 	name := "test-" + rand.Text()
 	if err := s.Put(ctx, name, strings.NewReader(name), int64(len(name)), sha256.Sum256([]byte(name))); err != nil {
 		return err
@@ -168,60 +177,4 @@ func (s *Store) Test(ctx context.Context) (err error) {
 			"use a store with read-after-write consistency")
 	}
 	return err
-}
-
-// Upload stores all of r and returns its size. The object appears only if r ends with io.EOF.
-// It holds one part in memory: 16 MiB, or about a thousandth of a huge object.
-func (s *Store) Upload(ctx context.Context, name string, r io.Reader) (size int64, err error) {
-	id := ""
-	mark := rand.Text()
-	request := func(ctx context.Context, do func(w *watchdog) error) error {
-		w := s.watch(ctx, "write", name)
-		defer w.end()
-		return w.retry(func() error { return do(w) })
-	}
-	if err := request(ctx, func(w *watchdog) (err error) {
-		id, err = s.core.NewMultipartUpload(w.ctx, s.at.Bucket, w.key, minio.PutObjectOptions{UserMetadata: map[string]string{uploadID: mark}})
-		return err
-	}); err != nil {
-		return 0, err
-	}
-	defer func() {
-		if err != nil { // if this fails too, the parts stay until a lifecycle rule deletes them
-			_ = request(context.WithoutCancel(ctx), func(w *watchdog) error { return s.core.AbortMultipartUpload(w.ctx, s.at.Bucket, w.key, id) })
-		}
-	}()
-	var parts []minio.CompletePart
-	var buf bytes.Buffer
-	for {
-		buf.Reset()
-		n, err := buf.ReadFrom(io.LimitReader(r, partSize<<(len(parts)/partsPerSize)))
-		if err != nil {
-			return 0, err
-		} else if n == 0 && len(parts) > 0 {
-			break
-		}
-		if err := request(ctx, func(w *watchdog) error {
-			sum := sha256.Sum256(buf.Bytes())
-			part, err := s.core.PutObjectPart(w.ctx, s.at.Bucket, w.key, id, len(parts)+1, w.body(bytes.NewReader(buf.Bytes()), n), n,
-				minio.PutObjectPartOptions{Sha256Hex: hex.EncodeToString(sum[:]), DisableContentSha256: true})
-			if err == nil {
-				parts = append(parts, minio.CompletePart{PartNumber: part.PartNumber, ETag: part.ETag})
-				size = size + n
-			}
-			return err
-		}); err != nil {
-			return 0, err
-		}
-	}
-	return size, request(ctx, func(w *watchdog) error {
-		w.timer.Reset(s.at.timeout + time.Duration(len(parts))*time.Second) // joining the parts can take minutes
-		_, err := s.core.CompleteMultipartUpload(w.ctx, s.at.Bucket, w.key, id, parts, minio.PutObjectOptions{})
-		if minio.ToErrorResponse(err).Code == "NoSuchUpload" { // the response to an earlier attempt may have been lost
-			if info, failed := s.core.StatObject(w.ctx, s.at.Bucket, w.key, minio.StatObjectOptions{}); info.UserMetadata[uploadID] == mark || w.isPassing(failed) {
-				return failed
-			}
-		}
-		return err
-	})
 }

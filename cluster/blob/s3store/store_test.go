@@ -23,6 +23,7 @@ func TestParseRefusesMistakes(t *testing.T) {
 		"s3://bucket?addressing=virtual&endpoint=http://10.0.0.1:9000": "needs a host name",
 		"s3://bucket?endpoint=http://key:hunter2%40host":               "must not contain credentials",
 		"s3://bucket?endpoint=http://host?key=hunter2":                 "must be https://HOST",
+		"s3://bucket?versions=all":                                     "delete or keep",
 		"s3://bucket?timeout=0":                                        "must be a duration",
 		"s3://bucket?secret-key=hunter2":                               "unknown option",
 	} {

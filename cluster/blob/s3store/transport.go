@@ -46,6 +46,7 @@ func (t transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	noteMarker(req, resp)
 	resp.Header.Del("Set-Cookie") // the library would keep them all
 	if object := req.Method == http.MethodGet && req.URL.RawQuery == "" && resp.StatusCode/100 == 2; !object {
 		keys, _ := strconv.Atoi(req.URL.Query().Get("max-keys")) // only a listing has it

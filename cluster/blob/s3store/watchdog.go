@@ -132,7 +132,7 @@ func (w *watchdog) explain(err error) error {
 		err = fmt.Errorf("%w: %w", w.ctx.Err(), w.refusal)
 	case w.ctx.Err() != nil:
 		return w.ctx.Err()
-	case code == "NoSuchKey":
+	case code == "NoSuchKey", code == "NoSuchVersion":
 		err = fs.ErrNotExist
 		fix = "check the URL"
 	case code == "NoSuchBucket":

@@ -24,6 +24,8 @@ type destination interface {
 	get(ctx context.Context, name string) (io.ReadCloser, error)
 	// remove deletes a backup, and what an interrupted put has left. Neither needs to exist.
 	remove(ctx context.Context, name string) error
+	// retained returns an error if the latest remove has freed no space.
+	retained() error
 	close()
 }
 
@@ -37,7 +39,7 @@ func (b *Writer) openDestination(text string) (destination, error) {
 		return nil, err
 	}
 	s, err := s3store.New(at)
-	return bucket{s}, err
+	return bucket{s, b.Stored}, err
 }
 
 // locate returns the path or URL of a backup, in the form that `covey backup restore` takes.
@@ -60,9 +62,18 @@ func Upload(ctx context.Context, s *s3store.Store, name string, write func(io.Wr
 	return err
 }
 
-type bucket struct{ store *s3store.Store }
+type bucket struct {
+	store  *s3store.Store
+	stored func(context.Context) (map[string]uint64, error)
+}
 
 func (b bucket) put(ctx context.Context, name string, write func(io.Writer) error) error {
+	accounts, _ := b.stored(ctx) // without the event store, the backup fails too
+	var total uint64
+	for _, size := range accounts {
+		total += size
+	}
+	b.store.Expect(total)
 	return Upload(ctx, b.store, name, write)
 }
 
@@ -72,6 +83,8 @@ func (b bucket) get(ctx context.Context, name string) (io.ReadCloser, error) {
 }
 
 func (b bucket) remove(ctx context.Context, name string) error { return b.store.Delete(ctx, name) }
+
+func (b bucket) retained() error { return b.store.Retained() }
 
 func (b bucket) close() { b.store.Close() }
 
@@ -160,6 +173,8 @@ func (d directory) remove(_ context.Context, name string) error {
 	}
 	return fsync.SyncDir(d.path)
 }
+
+func (directory) retained() error { return nil }
 
 func (directory) close() {}
 

@@ -214,6 +214,7 @@ func (s *Scheduler) prune(ctx context.Context, schedule *clusterpb.BackupSchedul
 	if len(names) == 0 {
 		return nil
 	}
+	var retained error // a file that is only hidden is forgotten too, since deleting it again would not help
 	if err := s.work.run(ctx, func(ctx context.Context, progress func()) error {
 		to, err := s.writer.openDestination(schedule.GetDestination())
 		if err != nil {
@@ -224,16 +225,22 @@ func (s *Scheduler) prune(ctx context.Context, schedule *clusterpb.BackupSchedul
 			if err := errors.Join(to.remove(ctx, name), ctx.Err()); err != nil {
 				return err
 			}
+			if err := to.retained(); err != nil {
+				retained = err
+			}
 			progress()
 		}
 		return nil
 	}); err != nil {
 		return err
 	}
-	return s.update(ctx, func(row *clusterpb.Backups) error {
+	if err := s.update(ctx, func(row *clusterpb.Backups) error {
 		row.Files = slices.DeleteFunc(row.Files, func(f *clusterpb.BackupFile) bool { return slices.Contains(names, f.GetName()) })
 		return nil
-	})
+	}); err != nil {
+		return err
+	}
+	return retained
 }
 
 // expired returns the names of the files to delete. Backups that skipped data never displace a

@@ -160,6 +160,7 @@ func (c *checks) storage(cfg *Config, f nodeFacts) {
 	if s := f.blobStore; s != nil {
 		c.errors("blob store", wire.Critical, s.Err)
 		c.errors("blob store", wire.Warning, s.Conflict)
+		c.errors("blob store", wire.Warning, s.Retained)
 		if s.Pending > 0 {
 			c.add("blob store", wire.Warning, fmt.Sprintf("%d blobs await migration", s.Pending), "keep this node's disk until they are done")
 		}
