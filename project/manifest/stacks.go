@@ -136,6 +136,7 @@ func ParseTranslated(path string, text []byte, profile string, translation Trans
 	}
 	a := &App{Dir: dir, Whole: true, StatesPublic: statesPublic(own, profile)}
 	own, _ = p.inProfile(own, profile)
+	p.checkEmptyPermissions(own)
 	a.proposals = p.proposalsOf(translation, translated, own)
 	top := p.override(translated, p.without(own, "stacks"))
 	if len(p.problems) == 0 {
@@ -148,6 +149,20 @@ func ParseTranslated(path string, text []byte, profile string, translation Trans
 	layOut(top, original)
 	whole, err := encode(top)
 	return Overridden{App: a, Text: whole, Warnings: removedItems(original, top)}, err
+}
+
+// checkEmptyPermissions refuses the key permissions without a value. As a merge patch it would allow everything,
+// although its owner has probably deleted only its last line.
+func (p *parser) checkEmptyPermissions(own *yaml.Node) {
+	owners := []*yaml.Node{cmp.Or(valueOf(own, "defaults"), new(yaml.Node))}
+	for pair := range slices.Chunk(cmp.Or(valueOf(own, "functions"), new(yaml.Node)).Content, 2) {
+		owners = append(owners, pair[len(pair)-1])
+	}
+	for _, owner := range owners {
+		if n := valueOf(owner, "permissions"); n != nil && n.ShortTag() == "!!null" && n.Value == "" {
+			p.bad(n, "permissions has no value: delete the key to keep the translated ones, or write [] for none, or null for everything in the app")
+		}
+	}
 }
 
 // layOut gives a merged file the style and the order of the translation, and drops the header that speaks of stacks.
@@ -188,7 +203,7 @@ func removedItems(translated, top *yaml.Node) (warnings []string) {
 			list := cmp.Or(valueOf(merged, key), valueOf(cmp.Or(valueOf(top, "defaults"), none), key))
 			if list == nil && key == "permissions" {
 				if valueOf(pair[1], key) != nil {
-					warnings = append(warnings, fmt.Sprintf("an empty key permissions removes the translated ones, so %s may use everything in its app; to keep them, delete the key", pair[0].Value))
+					warnings = append(warnings, fmt.Sprintf("permissions: null removes the translated ones, so %s may use everything in its app; to keep them, delete the key", pair[0].Value))
 				}
 				continue
 			}

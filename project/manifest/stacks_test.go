@@ -114,7 +114,13 @@ functions:
 func TestAnEmptyPermissionsKeyIsReported(t *testing.T) {
 	t.Parallel()
 	const translated = "app: shop\nfunctions: {F: {code: src, permissions: []}}"
-	for _, own := range []string{"defaults:\n  permissions:\n", "functions: {F: {permissions: null}}"} {
+	for _, own := range []string{"defaults:\n  permissions:\n", "functions:\n  F:\n    permissions:\n"} {
+		_, err := ParseTranslated(FileName, []byte("stacks: {a: {template: t}}\n"+own), "", Translation{Text: []byte(translated)})
+		if err == nil || !strings.Contains(err.Error(), "permissions has no value") {
+			t.Errorf("%q: got %v", own, err)
+		}
+	}
+	for _, own := range []string{"defaults: {permissions: null}", "functions: {F: {permissions: null}}"} {
 		result, err := ParseTranslated(FileName, []byte("stacks: {a: {template: t}}\n"+own), "", Translation{Text: []byte(translated)})
 		if err != nil || !strings.Contains(fmt.Sprint(result.Warnings), "F may use everything") {
 			t.Errorf("%q: got %q, %v", own, result.Warnings, err)

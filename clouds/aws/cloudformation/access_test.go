@@ -138,7 +138,7 @@ func TestOpenRouteDoesNotTakeProtectedRequests(t *testing.T) {
 	expect(t, skipped, "may now reach a more general route")
 	const mock = "A: {Type: AWS::Serverless::Api, Properties: {StageName: p, DefinitionBody: {paths: {/admin: {get: {x-amazon-apigateway-auth: {type: AWS_IAM}}}}}}}"
 	expect(t, project("t.yaml", oneFunction("Events: {O: {Type: Api, Properties: {RestApiId: !Ref A, Path: '/{p+}', Method: get}}}", mock)),
-		"the protected GET /admin may now reach the public")
+		"requests of the protected GET /admin, which is left out")
 }
 
 func TestPoliciesNeverWiden(t *testing.T) {

@@ -246,7 +246,7 @@ func (t *translator) keepProtected(a *api, e *endpoint) {
 		switch {
 		case open.leftOut() || !open.overlaps(e.requests) || !a.isOpen(open):
 		case e.leftOut():
-			t.note(Differs, e.at, "requests for the protected %s %s may now reach the public %s %s; check its handler", e.method, e.path, open.method, open.path)
+			open.close(fmt.Sprintf("it would get the requests of the protected %s %s, which is left out", e.method, e.path))
 		case !a.rest && open.hides(e):
 			open.close("Covey would give it some requests of the protected " + e.path)
 		}
