@@ -251,6 +251,8 @@ type Spec struct {
 	Network netpolicy.Policy
 	// Source is the version itself, for the hooks in Config.
 	Source *state.Version
+	// Temporary is [sandbox.WrittenQuery.Temporary].
+	Temporary []string
 	// Revision makes the executor gracefully replace instances whose Secrets.Revision is lower.
 	Revision uint64
 	// MinLevel is the minimum sandbox level required to start an instance.

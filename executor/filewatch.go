@@ -70,16 +70,22 @@ func (w *fileWatch) used() bool {
 
 // search updates w.found. It forgets a file that has gone, such as an upload on its way to a bucket.
 func (w *fileWatch) search() {
-	in := w.in
-	traits := in.spec.traits()
-	if in.written == nil || traits.CachesDatabases || w.found.Database != "" {
-		return
+	if w.found.Database == "" {
+		w.found = w.in.searchFiles()
 	}
-	q := sandbox.WrittenQuery{Began: in.began.Add(in.fetch), WorkDir: in.spec.Image || traits.WebServer, Volumes: in.volumes}
+}
+
+// searchFiles returns what a ready instance has written, and will lose.
+func (in *instance) searchFiles() sandbox.Written {
+	traits := in.spec.traits()
+	if in.written == nil || traits.CachesDatabases {
+		return sandbox.Written{}
+	}
+	q := sandbox.WrittenQuery{Began: in.began.Add(in.fetch), WorkDir: in.spec.Image || traits.WebServer, Volumes: in.volumes, Temporary: in.spec.Temporary}
 	if traits.WebServer {
 		q.Ready = in.readyAt
 	}
-	w.found = in.written(q)
+	return in.written(q)
 }
 
 func (w *fileWatch) warn() {

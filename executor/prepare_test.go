@@ -83,7 +83,7 @@ func TestStartThatDownloadsIsNotIdle(t *testing.T) {
 		if err := r.Check(t.Context(), *spec, 0); err != nil {
 			t.Fatal(err)
 		}
-		if got := r.Started(spec.Key).Download; got != "it connects to hf.co" {
+		if got := r.Started(spec).Download; got != "it connects to hf.co" {
 			t.Errorf("the evidence of a download is %q", got)
 		}
 	})

@@ -27,11 +27,18 @@ type Started struct {
 	CPU time.Duration
 	// Download, if set, is evidence that it downloads a model, such as "it connects to huggingface.co".
 	Download string
+	// Database is the name of a database file that a web app has written, unless its owner has declared that temporary.
+	Database string
 }
 
 // Started describes an instance of a version that is ready and has served no call, or returns the zero value.
-func (e *Executor) Started(key Key) (s Started) {
-	p := (*e.pools.Load())[key]
+func (e *Executor) Started(spec *Spec) (s Started) {
+	pools := *e.pools.Load()
+	key := spec.Key
+	for pools[key] != nil && pools[key].spec.Load().Nonce != spec.Nonce { // another deploy has the number; see Spec.successor
+		key.Version++
+	}
+	p := pools[key]
 	if p == nil {
 		return s
 	}
@@ -47,6 +54,9 @@ func (e *Executor) Started(key Key) (s Started) {
 		return s
 	}
 	s = Started{CPU: fresh.atReady.CPU, Download: fresh.lookedUp()}
+	if fresh.spec.traits().WebServer {
+		s.Database = fresh.searchFiles().DatabaseName
+	}
 	if cached := cacheBytes(fresh.dir); s.Download == "" && cached >= modelBytes {
 		s.Download = "it writes " + setting.Rounded(cached) + " to $HOME/.cache"
 	}

@@ -88,7 +88,7 @@ func pack(ctx context.Context, of *builder.Source, first string, started time.Ti
 	} else if !installed {
 		return nil, &builder.MissingRuntimeError{Name: want.String(), Reason: "a Worker needs Cloudflare's engine, and the cluster has none"}
 	}
-	in := wrangler.Input{Function: s.Manifest.Name, Waive: s.Manifest.Waive}
+	in := wrangler.Input{Function: s.Manifest.Name, Waive: s.Manifest.Waive, List: s.Selection.List}
 	in.EngineDate = regexp.MustCompile(`^1\.(\d{4})(\d\d)(\d\d).*`).ReplaceAllString(engine.Current.Version, "$1-$2-$3")
 	for _, file := range s.files(first) {
 		built, err := s.buildWorkers(ctx, file, started, opts)
@@ -100,6 +100,13 @@ func pack(ctx context.Context, of *builder.Source, first string, started time.Ti
 	out, err := wrangler.Translate(in)
 	if err != nil {
 		return nil, &project.InputError{Err: err}
+	}
+	var hazards []manifest.Hazard
+	for _, dir := range slices.Sorted(maps.Keys(out.Assets)) {
+		hazards = append(hazards, s.PublicHazards(builder.Tree{Dir: dir, FS: os.DirFS(dir), Files: out.Assets[dir]})...)
+	}
+	if err := s.Refuse(hazards...); err != nil {
+		return nil, err
 	}
 	project.Sayf(opts.Output, "runtime workerd on the managed %s (%s)", engine.Name, engine.Current.Version)
 	for _, warning := range out.Warnings {

@@ -851,8 +851,11 @@ type VersionConfig struct {
 	Entrypoint string `protobuf:"bytes,301,opt,name=entrypoint,proto3" json:"entrypoint,omitempty"`
 	// Size of each instance's disk for temporary files; 0 keeps them in memory.
 	ScratchBytes uint64 `protobuf:"varint,302,opt,name=scratch_bytes,json=scratchBytes,proto3" json:"scratch_bytes,omitempty"`
-	// The settings that updates have changed since the last deploy.
+	// The settings that updates have changed since the last deploy, and those that the deploy took from flags.
+	// Package deploy has the notation.
 	ByHand []string `protobuf:"bytes,303,rep,name=by_hand,json=byHand,proto3" json:"by_hand,omitempty"`
+	// Patterns of the database files that the owner knows to be lost with an instance.
+	TemporaryDatabases []string `protobuf:"bytes,600,rep,name=temporary_databases,json=temporaryDatabases,proto3" json:"temporary_databases,omitempty"`
 	// Only the live version may run, because its instances own data and serve that to those of every version.
 	SingleVersion bool `protobuf:"varint,520,opt,name=single_version,json=singleVersion,proto3" json:"single_version,omitempty"`
 	// The bucket in which instances keep their data. Apart from functions, only a deployer may write to it.
@@ -1220,6 +1223,13 @@ func (x *VersionConfig) GetScratchBytes() uint64 {
 func (x *VersionConfig) GetByHand() []string {
 	if x != nil {
 		return x.ByHand
+	}
+	return nil
+}
+
+func (x *VersionConfig) GetTemporaryDatabases() []string {
+	if x != nil {
+		return x.TemporaryDatabases
 	}
 	return nil
 }
@@ -3436,7 +3446,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x04Blob\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12#\n" +
-	"\runpacked_size\x18\x03 \x01(\x04R\funpackedSize\"\x88\x11\n" +
+	"\runpacked_size\x18\x03 \x01(\x04R\funpackedSize\"\xba\x11\n" +
 	"\rVersionConfig\x12\x18\n" +
 	"\aruntime\x18\x01 \x01(\tR\aruntime\x12\x12\n" +
 	"\x04base\x18\x16 \x01(\tR\x04base\x12\x18\n" +
@@ -3493,7 +3503,8 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"entrypoint\x18\xad\x02 \x01(\tR\n" +
 	"entrypoint\x12$\n" +
 	"\rscratch_bytes\x18\xae\x02 \x01(\x04R\fscratchBytes\x12\x18\n" +
-	"\aby_hand\x18\xaf\x02 \x03(\tR\x06byHand\x12&\n" +
+	"\aby_hand\x18\xaf\x02 \x03(\tR\x06byHand\x120\n" +
+	"\x13temporary_databases\x18\xd8\x04 \x03(\tR\x12temporaryDatabases\x12&\n" +
 	"\x0esingle_version\x18\x88\x04 \x01(\bR\rsingleVersion\x12\"\n" +
 	"\fstate_bucket\x18\x89\x04 \x01(\tR\vstateBucket\x12\x13\n" +
 	"\x04data\x18\x8a\x04 \x03(\tR\x04data\x12&\n" +

@@ -234,12 +234,17 @@ func loopOf(view *state.View, t *clusterpb.Trigger) []string {
 
 func nameOf(s *clusterpb.SourceRef) string { return s.GetKind() + "/" + s.GetName() }
 
+// CheckNew refuses a definition that would deliver other events than its function expects, or that would leave a
+// guarded path open. It does not apply to a trigger that is resumed or rolled back, because that one has run before.
+func CheckNew(view *state.View, t *clusterpb.Trigger) error {
+	return errors.Join(checkExposure(view, t), checkGoogleEvents(view, t), checkSplits(view, t))
+}
+
 // Warnings lists the resources that a trigger refers to but that do not exist yet.
 // These are not errors, so resources can be created in any order. It also warns of a
 // private route that a public one may expose.
 func Warnings(view *state.View, t *clusterpb.Trigger) []string {
-	all := append(exposureWarnings(view, t), googleWarnings(view, t)...)
-	all = append(all, splitWarnings(view, t)...)
+	all := exposureWarnings(view, t)
 	app := state.AppName(t.GetApp())
 	for _, at := range []struct {
 		field string

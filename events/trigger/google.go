@@ -104,8 +104,8 @@ func checkFirestore(t *clusterpb.Trigger) error {
 	return nil
 }
 
-// googleWarnings names the cases in which a function for Google would get events that it does not expect.
-func googleWarnings(view *state.View, t *clusterpb.Trigger) []string {
+// checkGoogleEvents refuses the cases in which a function for Google would get events that it does not expect.
+func checkGoogleEvents(view *state.View, t *clusterpb.Trigger) error {
 	cfg := configOf(view, t)
 	if !usesFramework(cfg) || t.GetRoute() != nil || t.GetAsync() != nil {
 		return nil
@@ -116,16 +116,16 @@ func googleWarnings(view *state.View, t *clusterpb.Trigger) []string {
 	hiddenSignature := signature == "" && slices.Contains(state.VariableNames(cfg), "FUNCTION_SIGNATURE_TYPE")
 	switch {
 	case !isGoogle && signature == "event":
-		return []string{"format: a function with --signature-type=event sees only Google's events, and would get empty ones; " +
-			"use a topic, a bucket or a table, without batch and format, and let other sources send to that topic"}
+		return errors.New("format: a function with --signature-type=event sees only Google's events, and would get empty ones; " +
+			"use a topic, a bucket or a table, without batch and format, and let other sources send to that topic")
 	case !isGoogle && cmp.Or(t.GetFormat(), "auto") == "auto":
-		return []string{"format: the function gets this trigger's events as they are, which one of the first generation sees as empty; " +
-			"only a topic, a bucket or a table without batch sends Google's. If that is what you want, set format: raw"}
+		return errors.New("format: the function would get this trigger's events as they are, which one of the first generation sees as empty; " +
+			"only a topic, a bucket or a table without batch sends Google's. If that is what you want, set format: raw")
 	case isGoogle && kind == state.BucketSource && len(t.GetChanges()) == 0:
-		return []string{"changes: the function gets both new and deleted objects, unlike on Google Cloud; choose created or removed"}
+		return errors.New("changes: the function would get both new and deleted objects, unlike on Google Cloud; choose created or removed")
 	case isGoogle && kind == state.TableSource && hiddenSignature:
-		return []string{"firestore: the function gets protobuf, which suits only the second generation; " +
-			"replace FUNCTION_SIGNATURE_TYPE with --signature-type in the command"}
+		return errors.New("firestore: the function would get protobuf, which suits only the second generation; " +
+			"replace FUNCTION_SIGNATURE_TYPE with --signature-type in the command")
 	}
 	return nil
 }

@@ -72,12 +72,12 @@ func TestWhatGooglesLibrariesCannotDecodeIsNotSent(t *testing.T) {
 	}
 }
 
-func TestFormatAndWarningsFollowTheFramework(t *testing.T) {
+func TestFormatAndRefusalsFollowTheFramework(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		command         string
 		in              input
-		format, warning string
+		format, refusal string
 	}{
 		{"node server.js", input{"topic": "topic"}, "raw", ""},
 		{firstGeneration, input{"topic": "topic"}, "google", ""},
@@ -89,9 +89,12 @@ func TestFormatAndWarningsFollowTheFramework(t *testing.T) {
 		{secondGeneration, input{"bucket": "bucket", "changes": "created"}, "google", ""},
 	} {
 		s, parsed := newWebShop(t, c.command, c.in)
-		format, warning := Format(s.store.View(), parsed), strings.Join(Warnings(s.store.View(), parsed), "")
-		if format != c.format || !strings.Contains(warning, c.warning) || (warning == "") != (c.warning == "") {
-			t.Errorf("%s with %v: got %s and %q, want %s and %q", c.command, c.in, format, warning, c.format, c.warning)
+		format, refusal := Format(s.store.View(), parsed), ""
+		if err := CheckNew(s.store.View(), parsed); err != nil {
+			refusal = err.Error()
+		}
+		if format != c.format || !strings.Contains(refusal, c.refusal) || (refusal == "") != (c.refusal == "") {
+			t.Errorf("%s with %v: got %s and %q, want %s and %q", c.command, c.in, format, refusal, c.format, c.refusal)
 		}
 	}
 }

@@ -18,7 +18,6 @@ import (
 	"github.com/covey-dev/covey/events/authorizer"
 	"github.com/covey-dev/covey/events/route"
 	"github.com/covey-dev/covey/events/webhook"
-	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/internal/setting"
 )
 
@@ -312,50 +311,6 @@ func checkRoute(view *state.View, t *clusterpb.Trigger) error {
 		}
 	}
 	return nil
-}
-
-// exposureWarnings warns if a web app has a route that needs credentials below a public one, and t
-// is either of them. The app routes each request again, and Covey cannot know all of its aliases.
-func exposureWarnings(view *state.View, t *clusterpb.Trigger) []string {
-	if !callsFunction(t) {
-		return nil
-	}
-	app := state.AppName(t.GetApp())
-	v, err := view.Resolve(app, state.FunctionName(t.GetFunction()), t.GetQualifier(), 0)
-	if err != nil || !runtimeinfo.Of(v.Config.GetRuntime()).WebServer {
-		return nil
-	}
-	for other := range view.Routes(app) {
-		sibling := other.GetFunction() == t.GetFunction() && other.GetName() != t.GetName()
-		if !sibling || !callsFunction(other) {
-			continue
-		}
-		if warning := cmp.Or(exposure(t, other), exposure(other, t)); warning != "" {
-			return []string{warning}
-		}
-	}
-	return nil
-}
-
-func callsFunction(t *clusterpb.Trigger) bool {
-	return t.GetRoute() != nil && t.GetRoute().GetFiles() == nil && !t.GetPaused()
-}
-
-// exposure describes how a public route may expose a private one, or returns "".
-func exposure(public, private *clusterpb.Trigger) string {
-	outer := routeOf(public)
-	inner := routeOf(private)
-	if public.GetRoute().GetAuth() != "public" || private.GetRoute().GetAuth() == "public" || !outer.Covers(&inner) {
-		return ""
-	}
-	for _, host := range hostsOf(public) {
-		if !slices.Contains(hostsOf(private), host) {
-			return fmt.Sprintf("the private route %s does not apply on %s, where the public route %s leads to the same web app; give both the same domains",
-				&inner, cmp.Or(host, "/app/"+public.GetApp()), &outer)
-		}
-	}
-	return fmt.Sprintf("the private route %s lies below the public route %s of the same web app, which may serve it under other paths too; "+
-		"check credentials in the app, or list only its public paths", &inner, &outer)
 }
 
 // NeedsCredentials reports whether t is a route that checks a token or a signature, or asks an authorizer.

@@ -184,7 +184,6 @@ func TestPrivateRouteBelowAPublicOneOfAWebAppGetsAWarning(t *testing.T) {
 		{"http", "ANY $default", "ANY /admin/{path*}", "", "lies below"},
 		{"http", "GET /users/{id}", "GET /users/all", "", "lies below"},
 		{"http", "GET /docs/", "GET /docs", "", "lies below"},
-		{"http", "ANY /{path*}", "POST /admin", "shop.example", "does not apply on /app/shop"},
 		{"http", "GET /assets/{path*}", "ANY /{path*}", "", ""},
 		{"http", "GET /{path*}", "POST /admin", "", ""},
 		{"go", "ANY /{path*}", "POST /admin", "", ""},
@@ -203,5 +202,28 @@ func TestPrivateRouteBelowAPublicOneOfAWebAppGetsAWarning(t *testing.T) {
 		if !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%+v: got %q", c, got)
 		}
+	}
+}
+
+func TestAGuardedPathOfAWebAppMustBeGuardedOnEachHost(t *testing.T) {
+	t.Parallel()
+	store := statetest.New(t)
+	store.Node("n")
+	store.Deploy("shop", "pack", &clusterpb.VersionConfig{Runtime: "http", Command: "server"})
+	store.Trigger(routed("public", "ANY /{path*}", "public"))
+	onDomain := func(pattern string) *clusterpb.Trigger {
+		private := routed("private", pattern, "private")
+		private.GetRoute().Domains = []string{"shop.example"}
+		return private
+	}
+	if err := trigger.CheckNew(store.View(), onDomain("POST /admin")); err == nil || !strings.Contains(err.Error(), "does not apply on /app/shop") {
+		t.Errorf("a path that is open on the app's own address: %v", err)
+	}
+	if err := trigger.CheckNew(store.View(), onDomain("ANY /{path*}")); err != nil {
+		t.Errorf("a whole host: %v", err)
+	}
+	store.Trigger(routed("own", "POST /admin", "private"))
+	if err := trigger.CheckNew(store.View(), onDomain("POST /admin")); err != nil {
+		t.Errorf("a path that another route guards there: %v", err)
 	}
 }

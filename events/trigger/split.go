@@ -39,15 +39,15 @@ func encodingFor(view *state.View, t *clusterpb.Trigger, version state.VersionNu
 	return format
 }
 
-// splitWarnings is CheckSplit for a trigger that is written while its alias is split.
-func splitWarnings(view *state.View, t *clusterpb.Trigger) []string {
+// checkSplits is CheckSplit for a trigger that is written while its alias is split.
+func checkSplits(view *state.View, t *clusterpb.Trigger) error {
 	f := view.Function(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()))
 	if f == nil {
 		return nil
 	}
 	for _, alias := range f.Aliases {
 		if err := CheckSplit(view, t, alias); err != nil {
-			return []string{"format: " + err.Error()}
+			return fmt.Errorf("format: %w", err)
 		}
 	}
 	return nil

@@ -218,11 +218,16 @@ type WrittenQuery struct {
 	// WorkDir adds the working directories to the usual places for data, and Volumes adds those of an image.
 	WorkDir bool
 	Volumes []string
+	// Temporary has patterns for the names of databases that do not count; see [Written.DatabaseName].
+	Temporary []string
 }
 
 // Written has the paths of files that will be lost with an instance. Either may be "".
 type Written struct {
 	Database string
+	// DatabaseName is the same for every instance. It is relative if the file lies in the working directory, and
+	// names the database itself in place of its journal.
+	DatabaseName string
 	// File is any other file, except for temporary ones, caches and logs.
 	File string
 }

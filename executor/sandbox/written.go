@@ -13,6 +13,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/bmatcuk/doublestar/v4"
 )
 
 // maxExamined bounds the descriptors, and the directory entries, that one search looks at.
@@ -40,16 +42,24 @@ func (p *Process) Written(q WrittenQuery) (found Written) {
 	for _, volume := range q.Volumes {
 		dirs = append(dirs, path.Join("/", volume)[1:])
 	}
+	var workDirs []string
 	for _, pid := range pids {
-		proc := fmt.Sprintf("/proc/%d/", pid)
-		if dir, _ := os.Readlink(proc + "cwd"); q.WorkDir && len(dir) > 1 {
+		if dir, _ := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid)); len(dir) > 1 {
+			workDirs = append(workDirs, dir)
+		}
+	}
+	if q.WorkDir {
+		for _, dir := range workDirs {
 			dirs = append(dirs, dir[1:])
 		}
+	}
+	for _, pid := range pids {
+		proc := fmt.Sprintf("/proc/%d/", pid)
 		for _, fd := range readNames(os.OpenFile, proc+"fd", &left) {
 			link := proc + "fd/" + fd.Name()
 			if name, _ := os.Readlink(link); strings.HasPrefix(name, "/") {
-				if info, err := os.Stat(link); err == nil && isDatabase(os.OpenFile, link, name, info, q.Began) {
-					return Written{Database: name}
+				if info, err := os.Stat(link); err == nil && isDatabase(os.OpenFile, link, name, info, q.Began) && !q.isTemporary(name, workDirs) {
+					return Written{Database: name, DatabaseName: nameOfDatabase(name, workDirs)}
 				}
 			}
 		}
@@ -66,12 +76,12 @@ func (p *Process) Written(q WrittenQuery) (found Written) {
 	if ours, _ := os.Stat("/"); theirs == nil || os.SameFile(ours, theirs) {
 		return found
 	}
-	return findWritten(root, dirs, q)
+	return findWritten(root, dirs, workDirs, q)
 }
 
 // findWritten searches breadth first, because data is rarely deep. Many programs open their
 // database only during a request. A changed directory goes first, as uploads are often sorted by date.
-func findWritten(root *os.Root, dirs []string, q WrittenQuery) (found Written) {
+func findWritten(root *os.Root, dirs, workDirs []string, q WrittenQuery) (found Written) {
 	seen := map[string]bool{}
 	for left := maxExamined; len(dirs) > 0 && left > 0; {
 		dir := dirs[0]
@@ -92,14 +102,37 @@ func findWritten(root *os.Root, dirs []string, q WrittenQuery) (found Written) {
 				dirs = slices.Insert(dirs, 0, name)
 			case entry.IsDir():
 				dirs = append(dirs, name)
+			case q.isTemporary("/"+name, workDirs):
 			case isDatabase(root.OpenFile, name, "/"+name, info, q.Began):
-				return Written{Database: "/" + name}
+				return Written{Database: "/" + name, DatabaseName: nameOfDatabase("/"+name, workDirs)}
 			case data && found.File == "":
 				found.File = "/" + name
 			}
 		}
 	}
 	return found
+}
+
+// nameOfDatabase returns [Written.DatabaseName] for a path.
+func nameOfDatabase(file string, workDirs []string) string {
+	for _, suffix := range []string{"-wal", "-shm", "-journal"} {
+		file = strings.TrimSuffix(file, suffix)
+	}
+	for _, dir := range workDirs {
+		if name, inside := strings.CutPrefix(file, dir+"/"); inside {
+			return name
+		}
+	}
+	return file
+}
+
+// isTemporary reports whether the owner knows that a file will be lost.
+func (q WrittenQuery) isTemporary(file string, workDirs []string) bool {
+	return slices.ContainsFunc(q.Temporary, func(pattern string) bool {
+		name := nameOfDatabase(file, workDirs)
+		matches, _ := doublestar.Match(pattern, name) // an invalid pattern matches nothing
+		return matches || pattern == name
+	})
 }
 
 // isData reports whether a file or a directory has changed since ready, and is not disposable.
@@ -137,10 +170,12 @@ func readNames(open opener, dir string, left *int) []fs.DirEntry {
 
 // isDatabase also knows the headers of SQLite, DuckDB, bbolt and LMDB. name is the instance's name for file.
 func isDatabase(open opener, file, name string, info fs.FileInfo, since time.Time) bool {
-	written := info.Size() > 0 && changed(info, since)
+	written := changed(info, since)
 	cache := strings.Contains(name, "/.cache/") // libraries keep an index of their downloads there
 	if !info.Mode().IsRegular() || !written || cache {
 		return false
+	} else if info.Size() == 0 { // SQLite writes nothing until the first table is created
+		return slices.Contains([]string{".db", ".sqlite", ".sqlite3"}, path.Ext(name))
 	} else if databaseName().MatchString(name) {
 		return true
 	}

@@ -40,7 +40,7 @@ func TestOnlyDataCountsAsWritten(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer root.Close()
-		got := findWritten(root, []string{"tmp", "app"}, WrittenQuery{Began: ready.Add(-time.Minute), Ready: ready})
+		got := findWritten(root, []string{"tmp", "app"}, nil, WrittenQuery{Began: ready.Add(-time.Minute), Ready: ready})
 		if (got.File == "/"+tc.file) != tc.want || got.Database != "" {
 			t.Errorf("%s: got %+v", tc.file, got)
 		}

@@ -13,13 +13,13 @@ import (
 	"github.com/covey-dev/covey/internal/textfile"
 )
 
-// IgnoreFile is the name of the top-level file that lists patterns to exclude.
+// IgnoreFile is the name of the files that list patterns to exclude. As in Git, each applies from its own folder downwards.
 const IgnoreFile = ".coveyignore"
 
 // alwaysIgnored lists what belongs to the developer's machine. It is excluded unless a
 // later pattern includes it again.
 var alwaysIgnored = []string{
-	".git", ".hg", ".svn", ".DS_Store", "/" + IgnoreFile,
+	".git", ".hg", ".svn", ".DS_Store", IgnoreFile,
 	"__pycache__", "*.pyc", ".venv/", ".pytest_cache/", ".mypy_cache/", "node_modules/.cache",
 	".ruff_cache/", ".tox/", ".nox/", ".ipynb_checkpoints/", ".coverage", ".next/cache/", ".direnv/", "/.covey/",
 	".idea/", ".vscode/", "*.swp", "*~", ".#*", "._*", "Thumbs.db",
@@ -119,6 +119,12 @@ func (ps patterns) covers(name string) bool {
 	return false
 }
 
+// IgnoredByDefault reports whether a file is packed only if a pattern with '!' asks for it.
+func IgnoredByDefault(name string) bool {
+	defaults, _ := parsePatterns(alwaysIgnored) // they are valid
+	return defaults.covers(name)
+}
+
 // isVirtualEnv recognizes a Python environment, whatever its name.
 func isVirtualEnv(root fs.FS, dir string) bool {
 	_, err := fs.Stat(root, dir+"/pyvenv.cfg")
@@ -141,11 +147,13 @@ func ReadText(root fs.FS, name string) (string, error) {
 
 // Matcher returns a function that reports whether the text of a .gitignore ignores a file or a folder above it.
 // As in git, an invalid line matches nothing.
-func Matcher(text string) func(name string) bool {
-	var all patterns
+func Matcher(text string) func(name string) bool { return validPatterns(text).covers }
+
+// validPatterns parses the text of a .gitignore, and skips its invalid lines.
+func validPatterns(text string) (all patterns) {
 	for line := range strings.SplitSeq(text, "\n") {
 		parsed, _ := parsePatterns([]string{line})
 		all = append(all, parsed...)
 	}
-	return all.covers
+	return all
 }

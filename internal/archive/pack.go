@@ -34,10 +34,16 @@ type Options struct {
 	// is included recursively.
 	Include []string
 	// Exclude lists patterns to omit. They apply after the defaults and the ignore
-	// file. A leading '!' negates a pattern.
+	// files. A leading '!' negates a pattern.
 	Exclude []string
 	// Anywhere lets [List] return links that point outside, for a directory that is not packed.
 	Anywhere bool
+	// Project, if set, is a tree that has the packed directory at the path Dir. Its ignore files above that directory apply
+	// to the files too, but cannot exclude the directory itself.
+	Project fs.FS
+	Dir     string
+	// OnlyTopIgnoreFile disregards the ignore files in subfolders.
+	OnlyTopIgnoreFile bool
 }
 
 // File is a regular file or symbolic link.
@@ -75,19 +81,24 @@ func PackFile(w io.Writer, name string, content io.Reader, exec bool) error {
 // List returns the files that Pack would include, sorted by name, or the error that it
 // would fail with.
 func List(root fs.FS, opts Options) ([]File, error) {
-	ignore, include, err := opts.patterns(root)
+	ignores, err := opts.ignorer(root)
 	if err != nil {
 		return nil, err
+	}
+	include, err := parsePatterns(opts.Include)
+	if err != nil {
+		return nil, fmt.Errorf("include: %w", err)
 	}
 	var files []File
 	links := map[string]string{}
 	err = fs.WalkDir(root, ".", func(name string, d fs.DirEntry, err error) error {
-		switch {
+		if err != nil || name == "." {
+			return err
+		}
+		switch ignored, err := ignores(name, d.IsDir()); {
 		case err != nil:
 			return err
-		case name == ".":
-			return nil
-		case ignore.match(name, d.IsDir(), d.IsDir() && isVirtualEnv(root, name)):
+		case ignored:
 			if d.IsDir() {
 				return fs.SkipDir
 			}
@@ -116,23 +127,6 @@ func List(root fs.FS, opts Options) ([]File, error) {
 	}
 	slices.SortFunc(files, func(a, b File) int { return strings.Compare(a.Name, b.Name) })
 	return files, errors.Join(errs...)
-}
-
-// patterns parses the options and the ignore file.
-func (o Options) patterns(root fs.FS) (ignore, include patterns, err error) {
-	lines := slices.Clone(alwaysIgnored)
-	text, err := ReadText(root, IgnoreFile)
-	if err != nil {
-		return nil, nil, fmt.Errorf("read %s: %w", IgnoreFile, err)
-	}
-	lines = append(lines, strings.Split(text, "\n")...)
-	if ignore, err = parsePatterns(append(lines, o.Exclude...)); err != nil {
-		return nil, nil, fmt.Errorf("exclude: %w", err)
-	}
-	if include, err = parsePatterns(o.Include); err != nil {
-		return nil, nil, fmt.Errorf("include: %w", err)
-	}
-	return ignore, include, nil
 }
 
 // describe returns the File for a directory entry.

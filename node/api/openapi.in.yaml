@@ -347,7 +347,7 @@ components:
     X-Covey-Confirm:
       name: X-Covey-Confirm
       in: header
-      description: With true, the request may open a guarded route or drop an index. Otherwise that fails with 409, and the error has a risk.
+      description: With true, the request may open a guarded route, or change a setting in a way that deletes data. Otherwise that fails with 409, and the error has a risk.
       schema: {type: boolean}
     X-Covey-Delay-Ms:
       name: X-Covey-Delay-Ms

@@ -3275,7 +3275,7 @@ components:
       name: X-Covey-Async
       schema: {enum: ["true"], type: string}
     X-Covey-Confirm:
-      description: With true, the request may open a guarded route or drop an index. Otherwise that fails with 409, and the error has a risk.
+      description: With true, the request may open a guarded route, or change a setting in a way that deletes data. Otherwise that fails with 409, and the error has a risk.
       in: header
       name: X-Covey-Confirm
       schema: {type: boolean}
@@ -3928,6 +3928,10 @@ components:
         stream_output:
           description: For exec and wasm, send the output as the program writes it, with no limit on its size.
           type: boolean
+        temporary_databases:
+          description: '`temporary_databases` has patterns of the database files that a web app may write, although they are lost with each instance.'
+          items: {type: string}
+          type: array
         timeout_ms:
           description: Maximum run time of a call; by default 30s, or 5m for http, 15m for workerd and for covey map, and 1h for a job; only a job may exceed 15m (at most 24h).
           minimum: 0
@@ -4575,6 +4579,10 @@ components:
         fail_on:
           description: '`fail_on` is a threshold as in AdvisoryPolicy, which applies in addition to the app''s.'
           type: string
+        flags:
+          description: '`flags` names the settings that came from flags, as a Change does. All others came from covey.yaml. If it is absent, that is unknown. Send it only if [Plan.RecordsFlags] is set.'
+          items: {type: string}
+          type: array
         handler:
           description: 'Function to call: module.function for python and lambda, file.export for nodejs.'
           type: string
@@ -4688,6 +4696,10 @@ components:
         stream_output:
           description: For exec and wasm, send the output as the program writes it, with no limit on its size.
           type: boolean
+        temporary_databases:
+          description: '`temporary_databases` has patterns of the database files that a web app may write, although they are lost with each instance.'
+          items: {type: string}
+          type: array
         timeout_ms:
           description: Maximum run time of a call; by default 30s, or 5m for http, 15m for workerd and for covey map, and 1h for a job; only a job may exceed 15m (at most 24h).
           minimum: 0
@@ -5145,6 +5157,10 @@ components:
         stream_output:
           description: For exec and wasm, send the output as the program writes it, with no limit on its size.
           type: boolean
+        temporary_databases:
+          description: '`temporary_databases` has patterns of the database files that a web app may write, although they are lost with each instance.'
+          items: {type: string}
+          type: array
         timeout_ms:
           description: Maximum run time of a call; by default 30s, or 5m for http, 15m for workerd and for covey map, and 1h for a job; only a job may exceed 15m (at most 24h).
           minimum: 0
@@ -5416,6 +5432,10 @@ components:
         stream_output:
           description: For exec and wasm, send the output as the program writes it, with no limit on its size.
           type: boolean
+        temporary_databases:
+          description: '`temporary_databases` has patterns of the database files that a web app may write, although they are lost with each instance.'
+          items: {type: string}
+          type: array
         timeout_ms:
           description: Maximum run time of a call; by default 30s, or 5m for http, 15m for workerd and for covey map, and 1h for a job; only a job may exceed 15m (at most 24h).
           minimum: 0
@@ -5932,6 +5952,17 @@ components:
       properties:
         app: {type: string}
         base: {description: '`base` identifies the state to which the steps apply.', type: string}
+        flags:
+          additionalProperties: {items: {type: string}, type: array}
+          description: '`flags` has [DeployRequest.`flags`] of each function''s live version, if that is known. `records_flags` means that every node takes that field.'
+          type: object
+        leftovers:
+          description: '`leftovers` names the running triggers that an earlier deploy of the function has made, that the description lacks, and that stay without [AppSpec.Prune].'
+          items: {type: string}
+          type: array
+        records_flags:
+          description: '`flags` has [DeployRequest.`flags`] of each function''s live version, if that is known. `records_flags` means that every node takes that field.'
+          type: boolean
         release:
           description: '`release` is the app''s current release once the plan is committed, and 0 before.'
           minimum: 0

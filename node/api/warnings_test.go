@@ -2,6 +2,7 @@ package api
 
 import (
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -30,7 +31,7 @@ func TestRequestThatDoesLessThanItSeemsWarns(t *testing.T) {
 		{"POST", packPath + "/replay", `{"from":"2001-01-01T00:00:00Z"}`, "may be gone"},
 		{"POST", packPath + "/replay", `{"from":"all"}`, ""},
 		{"PUT", echoPath, `{"runtime":"nodejs","env":{"NODE_OPTIONS":"--expose-gc"},` + artifact() + `}`, "NODE_OPTIONS has no effect"},
-		{"PATCH", echoPath, `{"settings":{"runtime":"lambda","env":{"VITE_API":"a"}}}`, "keep the old value"},
+		{"PATCH", echoPath, `{"settings":{"runtime":"lambda","env":{"PUBLIC_API":"a"}}}`, "keep the old value"},
 		{"PUT", echoPath + "/aliases/prod", `{"version":3}`, "not in the alias"},
 	} {
 		w := do(s, c.method, c.path, n.admin, c.body)
@@ -60,16 +61,14 @@ func TestSplitNeedsVersionsThatReadTheSameEvents(t *testing.T) {
 	s, n, _ := newEventServer(t)
 	n.addRuntimes()
 	const live, split = echoPath + "/aliases/live", `{"version":1,"other":2,"other_weight":0.1}`
-	putTrigger := func(format string) []string {
-		return into[wire.Trigger](t, do(s, "PUT", packPath, n.admin, `{"function":"echo","queue":"orders","format":"`+format+`"}`), http.StatusOK).Warnings
+	putTrigger := func(format string) *httptest.ResponseRecorder {
+		return do(s, "PUT", packPath, n.admin, `{"function":"echo","queue":"orders","format":"`+format+`"}`)
 	}
 	into[wire.Version](t, do(s, "PUT", echoPath, n.admin, `{"runtime":"lambda",`+artifact()+`}`), http.StatusCreated)
-	putTrigger("auto")
+	into[wire.Trigger](t, putTrigger("auto"), http.StatusOK)
 	refused(t, do(s, "PUT", live, n.admin, split), http.StatusConflict, wire.CodeConflict)
 	into[wire.Alias](t, do(s, "PUT", echoPath+"/aliases/other", n.admin, split), http.StatusOK)
-	putTrigger("lambda")
+	into[wire.Trigger](t, putTrigger("lambda"), http.StatusOK)
 	into[wire.Alias](t, do(s, "PUT", live, n.admin, split), http.StatusOK)
-	if warnings := putTrigger("auto"); len(warnings) != 1 {
-		t.Errorf("a change during the split gives the warnings %q", warnings)
-	}
+	refused(t, putTrigger("auto"), http.StatusBadRequest, wire.CodeBadRequest)
 }

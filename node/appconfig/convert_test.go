@@ -52,7 +52,7 @@ func TestEveryFunctionSettingIsStoredAndShown(t *testing.T) {
 	t.Parallel()
 	spec := wire.FunctionSpec{
 		Provisioned: []wire.Provision{{Count: 2, From: "08:00", To: "18:00", Days: "mon-fri"}}, Permissions: &[]string{},
-		SingleVersion: true, StateBucket: "b", Data: []string{"d"}, KeyedHandlers: []string{"k"}, KeylessHandlers: []string{"l"},
+		SingleVersion: true, StateBucket: "b", Data: []string{"d"}, KeyedHandlers: []string{"k"}, KeylessHandlers: []string{"l"}, TemporaryDatabases: []string{"t.db"},
 		Artifacts: []wire.Artifact{{Digest: "sha256:ab", Image: &wire.Image{Reference: "a:1", Layers: []wire.Blob{{Digest: "sha256:cd", Size: 1}}}}},
 	}
 	setAll(t, Function(new(clusterpb.VersionConfig)).Bind(&spec))

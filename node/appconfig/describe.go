@@ -33,6 +33,7 @@ func Describe(s *wire.FunctionSpec) []setting.Row {
 			add(label, strings.Join(names, ", "))
 		}
 	}
+	addList("temporary databases", s.TemporaryDatabases)
 	addList("data", s.Data)
 	addList("handlers with a key", s.KeyedHandlers)
 	addList("handlers without a key", s.KeylessHandlers)

@@ -38,6 +38,8 @@ Data []string ` + "`json:\"data,omitempty\"`" + `
 KeyedHandlers []string ` + "`json:\"keyed_handlers,omitempty\"`" + `
 // KeylessHandlers lists its other handlers. A change asks before it moves one here.
 KeylessHandlers []string ` + "`json:\"keyless_handlers,omitempty\"`" + `
+// TemporaryDatabases has patterns of the database files that a web app may write, although they are lost with each instance.
+TemporaryDatabases []string ` + "`json:\"temporary_databases,omitempty\"`" + `
 // Artifacts holds the code, at most one artifact per platform.
 Artifacts []Artifact ` + "`json:\"artifacts\"`" + `
 }

@@ -5,7 +5,17 @@ import (
 	"net"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/node/client/wire"
 )
+
+// databaseFileError refuses a web app whose start has written a database.
+func databaseFileError(name string) error {
+	return &StartCheckError{
+		Reason: fmt.Sprintf("nothing was deployed, because the new version writes the database file %.200q, which other instances do not see and which "+
+			"is lost when its instance stops; keep the data in a table, a bucket or PostgreSQL, or list the file under temporary_databases", name),
+		Proposal: []wire.ProposedSetting{{Name: wire.TemporaryDatabase, Value: name, Reason: "its start writes this file"}},
+	}
+}
 
 // databaseWarnings warns if nothing bounds a version's connections to a database. Servers that
 // accept thousands by default, such as Redis and MongoDB, need no warning.

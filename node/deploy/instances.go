@@ -33,6 +33,7 @@ type Instances struct {
 	inspect  *query.Query[startRequest, inspectReply]
 	proposal *query.Query[uint64, []wire.ProposedSetting]
 	advice   *query.Query[uint64, []string]
+	database *query.Query[uint64, string]
 	progress *query.Query[state.FunctionKey, progressReply]
 	warm     *query.Query[startRequest, bool]
 	need     *query.Query[needRequest, int]
@@ -52,6 +53,7 @@ func NewInstances(cfg Config) *Instances {
 	s.inspect = query.New(cfg.Cluster, "InspectCode", query.Voter, time.Hour, s.inspectHere)
 	s.proposal = query.New(cfg.Cluster, "StartProposal", query.Voter, query.Timeout, s.proposalHere)
 	s.advice = query.New(cfg.Cluster, "StartAdvice", query.Voter, query.Timeout, s.adviceHere)
+	s.database = query.New(cfg.Cluster, "StartDatabase", query.Voter, query.Timeout, s.databaseHere)
 	s.progress = query.New(cfg.Cluster, "Preparations", query.Member, query.Timeout, s.progressHere)
 	s.warm = query.New(cfg.Cluster, "Warm", query.Voter, askTimeout, s.warmHere)
 	s.need = query.New(cfg.Cluster, "InstancesInUse", query.Voter, askTimeout, s.needHere)

@@ -108,6 +108,7 @@ func PlanRelease(s Situation, spec *wire.AppSpec) (*Plan, error) {
 	if spec.Only == "" {
 		p.Commit.Release.Declared = slices.Sorted(maps.Keys(spec.Functions))
 	}
+	p.RecordsFlags = recordsFlags(s.View)
 	p.needSecrets(spec.Secrets...)
 	triggers := p.parseTriggers(spec)
 	p.connections(spec)
@@ -116,6 +117,7 @@ func PlanRelease(s Situation, spec *wire.AppSpec) (*Plan, error) {
 		in := spec.Functions[name]
 		KeepFunction(p.known, &in.FunctionSpec, p.Before.Function(p.app, state.FunctionName(name)))
 		p.function(name, in, spec.Force)
+		p.reportFlags(name)
 	}
 	p.deployTriggers(spec, triggers)
 	if spec.Only == "" {

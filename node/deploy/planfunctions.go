@@ -47,7 +47,7 @@ func (p *planner) function(name string, in wire.AppFunction, force bool) {
 			// A client uploads only the code that the plan lists as changed.
 			step.Changes = slices.Insert(step.Changes, 0, wire.Change{Setting: "code", From: "missing", To: codeOf(cfg)})
 		}
-		if len(step.Changes) == 0 && len(v.Config.GetByHand()) > 0 {
+		if len(step.Changes) == 0 && len(updated(v.Config)) > 0 {
 			step.Changes = adopted()
 		}
 		if len(step.Changes) == 0 && !force {
@@ -110,7 +110,7 @@ func (p *planner) manualChanges(live *clusterpb.LiveVersion, changes []wire.Chan
 	}
 	var settings []string
 	for _, c := range changes {
-		if slices.Contains(p.Version(live.GetFunction(), live.GetVersion()).Config.GetByHand(), c.Setting) {
+		if slices.Contains(updated(p.Version(live.GetFunction(), live.GetVersion()).Config), c.Setting) {
 			settings = append(settings, c.Setting)
 		}
 	}

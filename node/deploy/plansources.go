@@ -56,15 +56,26 @@ func (p *planner) connection(c *clusterpb.Connection) {
 		if len(step.Changes) == 0 {
 			return
 		}
-		if users := p.Before.ConnectionUsers(old); len(users) > 0 && old.GetUrl() != c.GetUrl() {
-			step.Deletes = "the positions of " + strings.Join(users, ", ") + ", unless the new URL leads to the same data"
-		}
+		step.Deletes = connectionLoss(p.Before, c)
 	}
 	p.put(proto.CloneOf(c), old.GetRevision())
 	p.step(step, c.GetUrl())
 	for _, warning := range ConnectionWarnings(c) {
 		p.warn("connection %s: %s", c.GetName(), warning)
 	}
+}
+
+// connectionLoss describes what is lost if a connection to an engine gets new settings, or returns "".
+func connectionLoss(before *state.View, c *clusterpb.Connection) string {
+	old := before.Connection(state.AppName(c.GetApp()), c.GetName())
+	if old == nil || !state.IsEngine(old) || old.GetUrl() == c.GetUrl() {
+		return ""
+	}
+	users := before.ConnectionUsers(old)
+	if len(users) == 0 {
+		return ""
+	}
+	return "the positions of " + strings.Join(users, ", ") + ", unless the new URL leads to the same data"
 }
 
 // ConnectionWarnings warns of a connection to Kafka or NATS that may run without TLS.

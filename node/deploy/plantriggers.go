@@ -58,6 +58,9 @@ func (p *planner) deployTriggers(spec *wire.AppSpec, wanted []*clusterpb.Trigger
 			if accessOf(t) == "public" {
 				stays = ", and stays public"
 			}
+			if !t.GetByHand() && !t.GetPaused() {
+				p.Leftovers = append(p.Leftovers, t.GetName())
+			}
 			p.warn("trigger %s is not in covey.yaml%s; use --prune to delete it", t.GetName(), stays)
 			continue
 		}
@@ -93,7 +96,7 @@ func (p *planner) triggers(present, wanted []*clusterpb.Trigger) (others []*clus
 			step.Deletes = p.unprocessed(namesake)
 			step.Overwrites = cmp.Or(p.madeByHand(namesake), step.Overwrites)
 		}
-		if p.leavesServer(old, t) {
+		if leavesServer(p.Before, old, t) {
 			step.Deletes = p.unprocessed(old)
 		}
 		Inherit(p.Before, old, t, names)
@@ -194,6 +197,9 @@ func (p *planner) verifyTriggers(op *clusterpb.CommitRelease) {
 			if err := trigger.CheckAgainst(p.After, t); err != nil && !t.GetPaused() {
 				p.fail(errdefs.New(errdefs.ErrConflict, "trigger "+t.GetName()+": "+err.Error()))
 			}
+			if err := trigger.CheckNew(p.After, t); err != nil && !p.rollsBack() {
+				p.bad("trigger %s: %v", t.GetName(), err)
+			}
 			warnings = append(warnings, trigger.Warnings(p.After, t)...)
 		}
 		if p.Before.Trigger(p.app, t.GetName()) == nil {
@@ -266,9 +272,9 @@ func (p *planner) unprocessed(t *clusterpb.Trigger) string {
 }
 
 // leavesServer reports whether t gives up the position that old has on the server of a connection.
-func (p *planner) leavesServer(old, t *clusterpb.Trigger) bool {
+func leavesServer(before *state.View, old, t *clusterpb.Trigger) bool {
 	_, from := state.RemoteOf(old)
-	source := findSource(p.Before, old)
+	source := findSource(before, old)
 	remoteStream := source.GetKind() == string(state.StreamSource) && source.GetConnection() != ""
 	onServer := from != nil || remoteStream
 	return onServer && state.InputOf(old) != state.InputOf(t)

@@ -81,23 +81,25 @@ func isDebuggerPort(port uint16) bool { return slices.Contains([]uint16{2345, 50
 type findings struct {
 	proposal []wire.ProposedSetting
 	advice   []string
+	database string
 }
 
 // keepFindings records those of a check. failed is nil if the instance has started.
 func (s *Instances) keepFindings(spec *executor.Spec, failed *executor.StartError) {
 	o := observed{startTimeout: spec.StartTimeout, command: spec.Handler}
-	var download string
+	var download, database string
 	if failed != nil {
 		o.stillBusy = failed.StillBusy
 		o.ports = failed.Ports
 		download = failed.Download
 	} else {
-		started := s.Executor.Started(spec.Key)
+		started := s.Executor.Started(spec)
 		o.cpu = started.CPU
 		download = started.Download
+		database = started.Database
 	}
-	found := &findings{proposal: propose(o), advice: downloadAdvice(download)}
-	if len(found.proposal)+len(found.advice) == 0 {
+	found := &findings{proposal: propose(o), advice: downloadAdvice(download), database: database}
+	if len(found.proposal)+len(found.advice) == 0 && database == "" {
 		s.findings.Delete(spec.Nonce)
 		return
 	}
@@ -129,4 +131,8 @@ func (s *Instances) proposalHere(_ context.Context, nonce uint64) ([]wire.Propos
 
 func (s *Instances) adviceHere(_ context.Context, nonce uint64) ([]string, error) {
 	return s.findingsOf(nonce).advice, nil
+}
+
+func (s *Instances) databaseHere(_ context.Context, nonce uint64) (string, error) {
+	return s.findingsOf(nonce).database, nil
 }

@@ -6,12 +6,11 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/events/table/typed"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// Risks describes the guarded routes that a change of an app opens, and the indexes that it drops, as in
+// Risks describes the guarded routes that a change of an app opens, and the data that it deletes, as in
 // "delete index byBuyer of table/orders". No rollback undoes either, so a user must confirm them.
 func Risks(before, after *state.View, app state.AppName) (risks []string) {
 	for _, o := range trigger.Openings(before, after, app) {
@@ -20,20 +19,36 @@ func Risks(before, after *state.View, app state.AppName) (risks []string) {
 	for _, h := range trigger.OpenHandlers(before, after, app) {
 		risks = append(risks, "open "+h.String())
 	}
-	for _, s := range after.Sources(app, state.TableSource) {
-		if old := before.Source(state.SourceKeyOf(s)); old != s {
-			for _, index := range typed.DroppedIndexes(old.GetIndexes(), s.GetIndexes()) {
-				risks = append(risks, "delete "+index+" of table/"+s.GetName())
-			}
-		}
+	for _, loss := range losses(before, after, app) {
+		risks = append(risks, "delete "+loss)
 	}
 	return risks
 }
 
-// MayHaveRisks reports whether a command can change a trigger, an alias or a table.
+// losses describes the data that the new settings of an app's sources, connections and triggers delete.
+func losses(before, after *state.View, app state.AppName) (all []string) {
+	for _, s := range after.Sources(app, "") {
+		if old := before.Source(state.SourceKeyOf(s)); old != nil && old != s {
+			all = append(all, sourceLosses(old, s)...)
+		}
+	}
+	for _, c := range state.List[*clusterpb.Connection](after, app) {
+		if loss := connectionLoss(before, c); loss != "" {
+			all = append(all, loss)
+		}
+	}
+	for _, t := range after.Triggers(app) {
+		if old := before.Trigger(app, t.GetName()); old != nil && leavesServer(before, old, t) {
+			all = append(all, "the position of trigger "+t.GetName()+" on its server")
+		}
+	}
+	return all
+}
+
+// MayHaveRisks reports whether a command can change a trigger, an alias, a source or a connection.
 func MayHaveRisks(cmd *clusterpb.Command) bool {
 	put := cmd.GetPut().GetResource()
-	writes := put.GetTrigger() != nil || put.GetSource().GetKind() == string(state.TableSource)
+	writes := put.GetTrigger() != nil || put.GetSource() != nil || put.GetConnection() != nil
 	deletes := cmd.GetDelete().GetResource().GetTrigger() != nil || cmd.GetDelete().GetWithTriggers() || cmd.GetDeleteFunction().GetWithTriggers()
 	moves := cmd.GetCommitRelease() != nil || cmd.GetPutAlias() != nil
 	return writes || deletes || moves

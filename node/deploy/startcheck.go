@@ -58,6 +58,8 @@ type Checked struct {
 	// Warnings names a node on which the version failed, or says that no node was there to try it.
 	Warnings []string
 	Proposal []wire.ProposedSetting
+	// Database is [executor.Started.Database].
+	Database string
 }
 
 // CheckStart starts an instance of a version on one of the able nodes. It prefers the node that will get the
@@ -72,9 +74,9 @@ func (s *Instances) CheckStart(ctx context.Context, view *state.View, ver *state
 		lines := append([]string{"nothing was deployed, because the new version " + result.failure}, result.advice...)
 		return none, &StartCheckError{strings.Join(lines, "\n"), result.proposal}
 	case result.failure != "":
-		return Checked{append(result.advice, "it started on another node, but "+result.failure), result.proposal}, nil
+		return Checked{append(result.advice, "it started on another node, but "+result.failure), result.proposal, result.database}, nil
 	case result.started:
-		return Checked{result.advice, result.proposal}, nil
+		return Checked{result.advice, result.proposal, result.database}, nil
 	case s.Cluster.Stopping(s.Cluster.ID()):
 		return none, plugins.ErrDraining // the client tries another node
 	case result.absent:
@@ -99,6 +101,7 @@ type startResult struct {
 	obstacle string                 // says why the last node could not try
 	proposal []wire.ProposedSetting // of the last node that has tried
 	advice   []string               // likewise
+	database string                 // likewise
 }
 
 func (r startResult) broken() bool { return !r.started && r.failure != "" }
@@ -162,6 +165,7 @@ func (s *Instances) search(ctx context.Context, view *state.View, ver *state.Ver
 		if err == nil && patched == nil {
 			result.proposal, _ = s.proposal.Ask(ctx, m.ID, ver.Nonce) // the check counts without it
 			result.advice, _ = s.advice.Ask(ctx, m.ID, ver.Nonce)
+			result.database, _ = s.database.Ask(ctx, m.ID, ver.Nonce) // an older node cannot tell
 		}
 		switch {
 		case failure != "":

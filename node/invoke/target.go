@@ -182,6 +182,7 @@ func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor
 		HealthHost:     c.GetHealthHost(),
 		SingleVersion:  c.GetSingleVersion(),
 		Sessions:       hasSessions(ver),
+		Temporary:      c.GetTemporaryDatabases(),
 		Concurrency:    int(c.GetConcurrency()),
 		Shareable:      shareable(c),
 		Preload:        c.GetPreload(),

@@ -187,6 +187,11 @@ func TestIntegrationNodePackagesAreThoseOfTheProjectsTool(t *testing.T) {
 			sh(t, root, c.tool+" install; rm -f "+forged)
 			r.publishNPM("dep", "1.1.0", "")
 			r.publishNPM("dep", "2.1.0", "")
+			waiver := waiversFor(t, root+"/api")
+			if !strings.HasSuffix(waiver, "billing/keys/id_rsa") || strings.Contains(waiver, " ") {
+				t.Fatalf("want a refusal of the key of billing only, and got %q", waiver)
+			}
+			save(t, root, "api/covey.yaml", "waive: "+waiver)
 			code, said := makeFor(t, root+"/api")
 			deployed := unzip(t, code.Artifacts[0])
 			if here, there := sh(t, root+"/api", "node index.js"), sh(t, deployed, "node index.js"); here != there || here != "dep@1.0.0,ours with dep@2.0.0,trusted@1.0.0 built,patched" {
@@ -200,9 +205,6 @@ func TestIntegrationNodePackagesAreThoseOfTheProjectsTool(t *testing.T) {
 			}
 			if project.Exists(forged) || !strings.Contains(said, "calls itself trusted") || sh(t, deployed, "find . -name built") == "" {
 				t.Errorf("want the script of indirect to run, and not that of the forged package:\n%s", said)
-			}
-			if !strings.Contains(said, "billing/keys/id_rsa looks like a secret") || strings.Count(said, "looks like a secret") != 1 {
-				t.Errorf("want a warning about the key of billing only:\n%s", said)
 			}
 			save(t, root, "api/package.json", strings.Replace(files["api/package.json"], "^1.0.0", "^1.1.0", 1))
 			s, _ := loadOne(root + "/api")
@@ -452,7 +454,7 @@ func TestWebAppsAreRecognized(t *testing.T) {
 		"http node index.js":                         {"package.json": start, "index.js": "exports.handler = f"},
 		"http sh -c 'A=1 node index.js'":             {"package.json": strings.Replace(start, "node", "A=1 node", 1), "index.js": ""},
 		"http npm start":                             {"package.json": start, "Procfile": "web: npm start"},
-		"http gunicorn -b :$PORT app":                {"Procfile": "release: migrate\nweb: gunicorn -b :$PORT app\n", "app.py": ""},
+		"http gunicorn -b :$PORT app":                {"Procfile": "release: migrate\nweb: gunicorn -b :$PORT app\n", "covey.yaml": "waive: procfile:release", "app.py": ""},
 		"http python3 app.py":                        {"covey.yaml": "command: python3 app.py", "app.py": ""},
 		"http java -Dserver.port=$PORT -jar app.jar": {"covey.yaml": "code: app.jar", "app.jar": jar.String()},
 		"lambda ":                 {"covey.yaml": "code: resize", "resize": amd64 + "AWS_LAMBDA_RUNTIME_API"},

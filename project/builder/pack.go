@@ -91,7 +91,7 @@ func (t *target) archives(ctx context.Context, deps []dependencies, opts Options
 	case len(t.names)+len(t.generated) == 0:
 		return nil, project.Inputf("%s: there are no files to deploy", t.path)
 	}
-	t.warnAboutSecrets(opts.Output)
+	t.mentionDotenv(opts.Output)
 	own := Artifact{Path: t.zip}
 	if own.OS, own.Arch, err = t.platform(); err != nil || t.zip != "" && len(t.layers)+len(deps) == 0 {
 		if err == nil {
@@ -194,6 +194,7 @@ func (t *target) collect(ctx context.Context, deps []dependencies, p wire.Platfo
 		}
 		native = native || list.Native
 		from := &fileSet{path: dir, files: os.DirFS(dir), id: list.ID}
+		t.hazards = append(t.hazards, localPackageHazards(from.files, list.Files)...)
 		packages := map[string]bool{}
 		for _, f := range list.Files {
 			packages[packageOf(f.Name)] = true
@@ -244,12 +245,9 @@ func packageOf(name string) string {
 	return strings.ToLower(name)
 }
 
-// warnAboutSecrets names the files that look like credentials.
-func (t *target) warnAboutSecrets(output io.Writer) {
+// mentionDotenv says that the variables in .env stay on this machine.
+func (t *target) mentionDotenv(output io.Writer) {
 	if _, err := fs.Stat(t.files, ".env"); err == nil && t.kind == directory && !t.has(".env") {
 		project.Sayf(output, "note: .env is not packaged; --env-file sets variables from a file")
-	}
-	for _, name := range project.Secrets(t.files, t.names) {
-		project.Sayf(output, "warning: %s looks like a secret and is packaged; list it in .coveyignore to leave it out", name)
 	}
 }

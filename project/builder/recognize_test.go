@@ -26,63 +26,16 @@ func TestIntegrationABuiltSiteHasOnlyPublicFiles(t *testing.T) {
 	testenv.Program(t, "/usr/bin/npm")
 	isolate(t, "/usr/bin")
 	for want, files := range map[string]map[string]string{
-		"static : public/index.html.":   {"draft": ""},
-		": public/a public/index.html.": {"site/a": "", "site/b": "", "c": "", "covey.yaml": "include: [a, c, index.html]"},
-		": public/b public/index.html.": {"site/a": "", "site/b": "", "site/.coveyignore": "/a"},
-		"a server's code: a.php":        {"site/a.php": ""},
-		"a server's code: id_rsa":       {"site/id_rsa": ""},
+		"static : public/index.html.":    {"draft": ""},
+		": public/a public/index.html.":  {"site/a": "", "site/b": "", "c": "", "covey.yaml": "include: [a, c, index.html]"},
+		": public/b public/index.html.":  {"site/a": "", "site/b": "", "site/.coveyignore": "/a"},
+		"waive: ['publish:dist/a.php']":  {"site/a.php": ""},
+		"waive: ['publish:dist/id_rsa']": {"site/id_rsa": ""},
 	} {
 		files["covey.yaml"] += "\nruntime: static\ncode: dist"
 		files["index.html"], files["site/index.html"], files["package.json"] = "", "", `{"scripts": {"start": "docusaurus start", "build": "cp -r site dist"}}`
 		if got := packaged(t, testenv.Tree(t, files)); !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q", got, want)
-		}
-	}
-}
-
-func TestASiteNamesTheFilesThatGitIgnores(t *testing.T) {
-	t.Parallel()
-	if _, said := makeFor(t, testenv.Tree(t, map[string]string{"covey.yaml": "runtime: static", "index.html": "", "drafts/a": "", ".gitignore": "drafts/\n"})); !strings.Contains(said, "such as drafts/a;") {
-		t.Error(said)
-	}
-}
-
-func TestASiteNamesTheAccessRulesOfOtherServers(t *testing.T) {
-	t.Parallel()
-	const roles = `{"routes": [{"route": "/admin/*", "allowedRoles": ["admin"]}]}`
-	for _, c := range []struct {
-		file, text string
-		named      bool
-	}{
-		{"dist/staticwebapp.config.json", roles, true},
-		{"staticwebapp.config.json", roles, true},
-		{"staticwebapp.config.json", `{"navigationFallback": {"rewrite": "/index.html"}}`, false},
-		{"dist/admin/.htaccess", "AuthType Basic\nrequire valid-user\n", true},
-		{"dist/.htaccess", "# Require nothing\nRewriteEngine On\n", false},
-		{"dist/Web.config", "<authorization>", true},
-		{"dist/_redirects", "/admin/* 200! Role=admin\n", true},
-	} {
-		_, said := makeFor(t, testenv.Tree(t, map[string]string{"covey.yaml": "runtime: static\ncode: dist", "dist/index.html": "", c.file: c.text}))
-		if named := strings.Count(said, c.file) == 1; named != c.named {
-			t.Errorf("%s with %q: %s", c.file, c.text, said)
-		}
-	}
-}
-
-func TestASiteDoesNotPublishThePasswordsOfOtherServers(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct {
-		file, text string
-		refused    bool
-	}{
-		{"_headers", "/admin/*\n  Basic-Auth: ann:secret\n", true},
-		{"_headers", "/*\n  X-Frame-Options: DENY\n", false},
-		{"netlify.toml", `Basic-Auth = "ann:secret"`, true},
-		{"app/Web.config", `<add connectionString="Server=db"/>`, true},
-	} {
-		got := packaged(t, testenv.Tree(t, map[string]string{"covey.yaml": "runtime: static", "index.html": "", c.file: c.text}))
-		if strings.Contains(got, "a server's code: "+c.file) != c.refused {
-			t.Errorf("%s with %q: %s", c.file, c.text, got)
 		}
 	}
 }

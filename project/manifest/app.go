@@ -105,6 +105,9 @@ func Nearest(dir string) (found, app string, err error) {
 		if info, err := os.Stat(dir); err == nil && info.Mode()&fs.ModeSticky != 0 {
 			break // as in /tmp, any user may have put a file there
 		}
+		if err := CheckFileName(dir); err != nil {
+			return "", "", err
+		}
 		if text, err := archive.ReadText(os.DirFS(dir), FileName); errors.Is(err, textfile.ErrEncoding) {
 			return "", "", fmt.Errorf("%s: %w", dir, err) // to skip it would choose another app
 		} else if err == nil {
@@ -260,6 +263,9 @@ func (p *parser) member(key, n, defaults *yaml.Node, dir, profile string) Functi
 func (p *parser) folder(dir, profile string) (*yaml.Node, error) {
 	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 		return nil, fmt.Errorf("there is no folder %s; for a single file, use code", dir)
+	}
+	if err := CheckFileName(dir); err != nil {
+		return nil, err
 	}
 	text, err := textfile.ReadFile(filepath.Join(dir, FileName))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

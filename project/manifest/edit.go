@@ -77,14 +77,6 @@ func Set(text []byte, s wire.ProposedSetting) ([]byte, error) {
 	return text, err
 }
 
-// WaiveLine returns the key waive with some names, quoted where they need it.
-func WaiveLine(names []string) string {
-	text, _ := yaml.Marshal(struct { // it has only strings
-		Waive []string `yaml:"waive,flow"`
-	}{names})
-	return strings.TrimSpace(string(text))
-}
-
 // Edit replaces the manifest at path, which need not exist, with what change makes of its text. After any error,
 // the file is as it was. A link to the file stays a link.
 func Edit(path string, change func(text []byte) ([]byte, error)) error {

@@ -58,7 +58,7 @@ func (m *Manifest) Settings() setting.List {
 		{Name: "noInstall", Value: &m.NoInstall, Help: "package the directory as it is, without installing from requirements.txt, pyproject.toml or package.json"},
 		{Name: "layers", Value: &m.Layers, Help: "Lambda layers, as zips or directories, to merge at /opt; later ones override earlier ones"},
 		{Name: "workers", Value: &m.Workers, NoFlag: true, Help: "Wrangler files of further Workers that this Worker binds, to run in the same instances"},
-		{Name: "waive", Value: &m.Waive, Help: "unsupported bindings, features or Azure functions to leave out, instead of refusing the deploy"},
+		{Name: "waive", Value: &m.Waive, Help: "what the deploy accepts instead of refusing it, by the names in its error, such as publish:schema.sql or volume:/cache"},
 		{Name: "include", Value: &m.Include, NoFlag: true, Help: "files to package, as .gitignore patterns (default all)"},
 		{Name: "exclude", Value: &m.Exclude, NoFlag: true, Help: "files to leave out, in addition to those in .coveyignore"},
 	}, stored, setting.List{m.permissions(), m.provisioned()})

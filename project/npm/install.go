@@ -171,9 +171,6 @@ func (p *Project) Install(ctx context.Context, platform wire.Platform, out strin
 	if err := extract(work, clone.root, clone.dir, out, p.devTool != ""); err != nil {
 		return "", err
 	}
-	for _, name := range siblingSecrets(out) {
-		notes += fmt.Sprintf("warning: %s looks like a secret and is packaged; list it in its package's .coveyignore to leave it out\n", filepath.Join(base, name))
-	}
 	return notes, nil
 }
 

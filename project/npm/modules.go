@@ -125,11 +125,9 @@ func extract(work, root, dir, out string, dev bool) error {
 	return errors.Join(errs...)
 }
 
-// siblingSecrets returns the files that look like credentials in the local packages that extract has put into out.
-func siblingSecrets(out string) []string {
-	root := os.DirFS(filepath.Join(out, workspaceDir))
-	files, _ := archive.List(root, archive.Options{Exclude: []string{"!*", Modules}, Anywhere: true}) // there may be none
-	return project.Secrets(root, files)
+// LocalName returns the path of a file of an installation within its workspace, if it belongs to a local package.
+func LocalName(installed string) (string, bool) {
+	return strings.CutPrefix(installed, workspaceDir+"/")
 }
 
 // dropIgnored deletes the files that a local package would not deploy itself, such as an .npmrc with a token.

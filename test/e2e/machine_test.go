@@ -82,9 +82,9 @@ func TestIntegrationProgramsFindTheMachineThatTheyExpect(t *testing.T) {
 	}
 	c.covey("secret", "set", "default/KEY", "--from-file", dir+"/build/rootfs/srv/file", "--data-dir", n.dir)
 
-	if out := deploy("probe", image+"memory: 96MiB\nidleTTL: 1s\nstopTimeout: 1m\nsecretFiles: [KEY]\ntriggers: {all: {route: /, auth: public}}"); !strings.Contains(out, `VOLUME "/data/db"`) {
-		t.Errorf("no warning in %s", out)
-	}
+	operator{t, n.dir}.expect(false, "waive: ['volume:/data/db']", "deploy %s", folder(t, "covey.yaml", "name: probe\n"+image))
+	image += "waive: volume:/data/db\n"
+	deploy("probe", image+"memory: 96MiB\nidleTTL: 1s\nstopTimeout: 1m\nsecretFiles: [KEY]\ntriggers: {all: {route: /, auth: public}}")
 	testenv.Poll(t, func() error {
 		if got := (site{n.api, "/app/default"}).do("GET", "", nil); !strings.Contains(got, "served") {
 			return errors.New(got)

@@ -1,17 +1,14 @@
 package functionapp
 
 import (
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/tidwall/gjson"
 
 	"github.com/covey-dev/covey/clouds/azure/host"
-	"github.com/covey-dev/covey/project/manifest"
 )
 
 // maxSiteConfig is far more than Azure accepts.
@@ -73,23 +70,18 @@ func restrictsAPI(rule gjson.Result) bool {
 }
 
 // checkRoles refuses to publish anonymous functions that a Static Web App has guarded.
-func (t *translator) checkRoles() error {
-	var file string
-	var unwaived, open []string
-	for _, rule := range t.Roles {
-		if !slices.Contains(t.Manifest.Waive, rule.Name) {
-			file = rule.File
-			unwaived = append(unwaived, rule.Name)
-		}
-	}
+func (t *translator) checkRoles() {
+	var open []string
 	for _, f := range t.App.Functions {
 		if !f.Disabled && f.Trigger().AuthLevel == host.Anonymous {
 			open = append(open, f.Name)
 		}
 	}
-	if unwaived == nil || open == nil {
-		return nil
+	if open == nil {
+		return
 	}
-	return fmt.Errorf("%s restricts the API to roles that Covey does not check, so anyone could call %s; give them an authLevel that needs a key, "+
-		"or, if an authorizer guards them or they may be public, add to %s: %s", file, strings.Join(open, ", "), manifest.FileName, manifest.WaiveLine(unwaived))
+	for _, rule := range t.Roles {
+		t.refusef(rule.Name, "%s restricts the API to roles that Covey does not check, so anyone could call %s; give them an authLevel that needs a key, "+
+			"or waive the rule if an authorizer guards them or they may be public", rule.File, strings.Join(open, ", "))
+	}
 }

@@ -112,7 +112,8 @@ func (t *translator) rateLimit(w *workerd.Worker, binding string, entry gjson.Re
 		"namespace": entry.Get("namespace_id").String(), "limit": entry.Get("simple.limit").Int(), "period": entry.Get("simple.period").Int(),
 	})
 	w.Bindings = append(w.Bindings, workerd.Binding{Name: binding, Kind: workerd.RateLimit, Value: string(settings)})
-	t.warnf("each instance counts the rate limit %s separately, so more instances admit more calls", binding)
+	t.hazards = append(t.hazards, manifest.Hazard{Name: "ratelimit:" + binding, Reason: fmt.Sprintf(
+		"each instance would count the rate limit %s separately, so more instances admit more calls; maxInstances bounds their number", binding)})
 }
 
 // Templates leave blanks such as <your-id> or ${KV_ID} for their users to fill in. An ID can also be a word such as CHANGEME.

@@ -137,7 +137,7 @@ func (t *translator) routes(routes []gjson.Result, workersDev gjson.Result) {
 		if r.Get("enabled").Type == gjson.False {
 			continue
 		}
-		t.mentionUnknown("a route", r, routeKeys)
+		t.refuseUnknown("a route", r, routeKeys)
 		pattern := patternOf(r)
 		m := routePattern.FindStringSubmatch(pattern)
 		if m == nil {

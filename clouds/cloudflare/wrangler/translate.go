@@ -34,6 +34,8 @@ type Input struct {
 	Workers []Worker
 	// Waive names what the Workers may run without.
 	Waive []string
+	// List, if set, replaces [archive.List] for a folder of assets.
+	List func(dir string, opts archive.Options) ([]archive.File, error)
 	// EngineDate is the latest compatibility date that the cluster's engine knows.
 	EngineDate string
 }
@@ -55,6 +57,8 @@ type Output struct {
 	Warnings []string
 	// Plan has a line for each database, with the number of its migrations.
 	Plan []string
+	// Assets has the files that the Workers publish, by their folders.
+	Assets map[string][]archive.File
 }
 
 // File has either its content, or the path to take that from.
@@ -69,6 +73,8 @@ type translator struct {
 	bundle workerd.Bundle
 	// refused maps the name by which something is waived to the reason.
 	refused map[string]string
+	// hazards are those that leave nothing out if they are waived.
+	hazards []manifest.Hazard
 	// data describes each namespace, bucket, database and class.
 	data []string
 }
@@ -77,6 +83,12 @@ type translator struct {
 func Translate(in Input) (*Output, error) {
 	t := &translator{Input: in, refused: map[string]string{}}
 	t.Files = map[string]File{}
+	if t.List == nil {
+		t.List = func(dir string, opts archive.Options) ([]archive.File, error) {
+			return archive.List(os.DirFS(dir), opts)
+		}
+	}
+	t.Assets = map[string][]archive.File{}
 	t.bundle.Triggers = map[string]string{}
 	t.begin()
 	for i, w := range in.Workers {
@@ -107,20 +119,12 @@ func (t *translator) warnf(format string, args ...any) {
 }
 
 func (t *translator) checkRefused() error {
-	var names, reasons []string
+	var missing []manifest.Hazard
 	for _, name := range slices.Sorted(maps.Keys(t.refused)) {
-		if slices.Contains(t.Waive, name) {
-			t.warnf("the Worker runs without %s (%s)", name, t.refused[name])
-		} else {
-			names = append(names, name)
-			reasons = append(reasons, "\n  "+name+": "+t.refused[name])
-		}
+		missing = append(missing, manifest.Hazard{Name: name, Reason: "the Worker would run without " + name + ": " + t.refused[name]})
+		t.warnf("the Worker runs without %s (%s)", name, t.refused[name])
 	}
-	if names == nil {
-		return nil
-	}
-	return fmt.Errorf("the Worker uses what Covey cannot provide:%s\nto run it without that, add `%s` to %s",
-		strings.Join(reasons, ""), manifest.WaiveLine(names), manifest.FileName)
+	return manifest.CheckWaived(t.Waive, append(missing, t.hazards...)...)
 }
 
 // worker adds the Worker with an index.
@@ -141,8 +145,8 @@ func (t *translator) worker(from Worker, index int) error {
 			t.refused[key] = "only Cloudflare has this feature"
 		}
 	}
-	t.mentionUnknown(filepath.Base(from.File), from.Result, fileKeys)
-	t.mentionUnknown("assets", from.Get("assets"), assetsKeys)
+	t.refuseUnknown(filepath.Base(from.File), from.Result, fileKeys)
+	t.refuseUnknown("assets", from.Get("assets"), assetsKeys)
 	if err := t.assets(from, &w, folder+"/assets"); err != nil {
 		return err
 	}
@@ -275,7 +279,7 @@ func (t *translator) assets(from Worker, w *workerd.Worker, folder string) error
 		}
 	}
 	own := []string{"/_headers", "/_redirects", "/.assetsignore", "/" + manifest.FileName}
-	files, err := archive.List(root, archive.Options{Exclude: append(strings.Split(ignore, "\n"), own...)})
+	files, err := t.List(dir, archive.Options{Exclude: append(strings.Split(ignore, "\n"), own...)})
 	if err != nil {
 		return fmt.Errorf("its assets in %s: %w", dir, err)
 	}
@@ -289,6 +293,7 @@ func (t *translator) assets(from Worker, w *workerd.Worker, folder string) error
 			return fmt.Errorf("its assets would publish %s; move them to a folder of their own, or list what is private in %s", f.Name, filepath.Join(dir, ".assetsignore"))
 		}
 		t.Files[folder+"/"+f.Name] = File{Source: source}
+		t.Assets[dir] = append(t.Assets[dir], f)
 	}
 	t.Files[folder+"/.assetsignore"] = File{} // a package has no empty folders
 	w.Assets = folder

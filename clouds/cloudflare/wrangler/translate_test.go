@@ -94,12 +94,16 @@ func TestAllThatIsMissingIsRefusedAtOnce(t *testing.T) {
 	expect(t, []int{len(out.Warnings), len(bundle.Workers[0].Bindings), len(triggersOf(out))}, "[6 0 0]")
 }
 
-func TestTheEnginesOwnBindingsNeedNoWaiverAndNoData(t *testing.T) {
+func TestTheEnginesOwnBindingsNeedNoData(t *testing.T) {
 	p := project{bindings: `{"name": "V", "type": "version_metadata"}, {"name": "MAIL", "type": "send_email"},
 		{"name": "L", "type": "ratelimit", "namespace_id": "7", "simple": {"limit": 5, "period": 10}}`}
+	if _, _, err := p.translate(t); err == nil || !strings.HasSuffix(err.Error(), "waive: ['ratelimit:L']") {
+		t.Errorf("a limit that each instance counts: %v", err)
+	}
+	p.waive = []string{"ratelimit:L"}
 	out, bundle := p.must(t)
 	expect(t, bundle.Workers[0].Bindings, `[{V version   []} {MAIL email   []} {L ratelimit {"limit":5,"namespace":"7","period":10}  []}]`)
-	expect(t, []any{len(out.Warnings), bundle.Bucket}, "[2 ]")
+	expect(t, []any{len(out.Warnings), bundle.Bucket}, "[1 ]")
 	p.config = `"compatibility_date": "2023-01-01"`
 	if _, _, err := p.translate(t); err == nil || !strings.Contains(err.Error(), "L: a rate limit needs") {
 		t.Errorf("without RPC: %v", err)
@@ -252,9 +256,14 @@ func triggersOf(out *Output) map[string]wire.TriggerSpec {
 	return spec.Triggers
 }
 
-func TestUnknownSettingsAreNamed(t *testing.T) {
-	out, _ := project{config: `"login": {}, "routes": [{"pattern": "a.example", "staff_only": true}, {"pattern": "b.example", "enabled": false}]`}.must(t)
-	if got := fmt.Sprint(out.Warnings, out.Implied.Routes); !strings.Contains(got, `["login"]`) || !strings.Contains(got, `["staff_only"]`) || strings.Contains(got, "b.example") {
+func TestUnknownSettingsMustBeWaived(t *testing.T) {
+	p := project{config: `"login": {}, "routes": [{"pattern": "a.example", "staff_only": true}, {"pattern": "b.example", "enabled": false}]`}
+	if _, _, err := p.translate(t); err == nil || !strings.HasSuffix(err.Error(), "waive: ['key:login', 'key:staff_only']") {
+		t.Fatal(err)
+	}
+	p.waive = []string{"key:login", "key:staff_only"}
+	out, _ := p.must(t)
+	if got := fmt.Sprint(out.Implied.Routes); !strings.Contains(got, "a.example") || strings.Contains(got, "b.example") {
 		t.Error(got)
 	}
 }
@@ -264,7 +273,7 @@ func TestASecondWorkersRouteMustBeWaived(t *testing.T) {
 	for _, config := range []string{`"name": "shop", "route": "a.example/*"`, `"name": "login", "route": "a.example/admin/*"`} {
 		in.Workers = append(in.Workers, Worker{Config: &Config{Result: gjson.Parse(`{"compatibility_date": "2026-01-01", ` + config + "}")}})
 	}
-	if _, err := Translate(in); err == nil || !strings.Contains(err.Error(), "waive: ['routes:a.example/admin/*']") {
+	if _, err := Translate(in); err == nil || !strings.Contains(err.Error(), "waive: [routes, 'routes:a.example/admin/*']") {
 		t.Errorf("got %v", err)
 	}
 }

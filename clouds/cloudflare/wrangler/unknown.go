@@ -1,11 +1,14 @@
 package wrangler
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/tidwall/gjson"
+
+	"github.com/covey-dev/covey/project/manifest"
 )
 
 // These are the keys in the schema of Wrangler 4.173, those that it has dropped, and those that a framework's build
@@ -25,13 +28,14 @@ const (
 	assetsKeys = "base_path binding directory html_handling not_found_handling run_worker_first"
 )
 
-// mentionUnknown warns of an object's keys that are not known. A later release of Wrangler may use one to guard a Worker.
-func (t *translator) mentionUnknown(what string, object gjson.Result, known string) {
+// refuseUnknown refuses an object's keys that are not known. A later release of Wrangler may use one to guard a Worker.
+func (t *translator) refuseUnknown(what string, object gjson.Result, known string) {
 	unknown := object.Map()
 	for key := range strings.FieldsSeq(known) {
 		delete(unknown, key)
 	}
-	if len(unknown) > 0 {
-		t.warnf("Covey does not understand %q in %s, and ignores that; check that the Worker's protection does not depend on it", slices.Sorted(maps.Keys(unknown)), what)
+	for _, key := range slices.Sorted(maps.Keys(unknown)) {
+		t.hazards = append(t.hazards, manifest.Hazard{Name: "key:" + key, Reason: fmt.Sprintf(
+			"Covey does not understand %q in %s, and would ignore it; check that the Worker's protection does not depend on it", key, what)})
 	}
 }

@@ -23,7 +23,11 @@ func (s *session) confirmation(cmd *cobra.Command) func(format string, args ...a
 }
 
 // yesFlag is all that a command needs if only the cluster knows when to ask.
-func yesFlag(cmd *cobra.Command) { cmd.Flags().BoolP("yes", "y", false, yesHelp) }
+func yesFlag(cmd *cobra.Command) {
+	if cmd.Flag("yes") == nil { // a command may have several reasons to ask
+		cmd.Flags().BoolP("yes", "y", false, yesHelp)
+	}
+}
 
 // confirmationOnce is confirmation for a question that includes the cluster's, so that the user is not asked twice.
 func (s *session) confirmationOnce(cmd *cobra.Command) func(format string, args ...any) error {

@@ -26,6 +26,7 @@ import (
 	tables "github.com/covey-dev/covey/events/table"
 	"github.com/covey-dev/covey/events/table/typed"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/feature"
 	"github.com/covey-dev/covey/node/api"
 	"github.com/covey-dev/covey/node/api/aws/s3"
 	"github.com/covey-dev/covey/node/api/invocation"
@@ -117,7 +118,7 @@ func startEvents(dir string, functions ...string) (address, token string, stop f
 		{Op: &clusterpb.Command_BootstrapCluster{BootstrapCluster: &clusterpb.BootstrapCluster{ClusterId: "c"}}},
 		{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: &clusterpb.Member{
 			Id: "n1", Name: "one", ApiAddress: "127.0.0.1:1", PeerAddress: "127.0.0.1:2", GossipAddress: "127.0.0.1:3",
-			Os: "linux", Arch: "amd64", Cpus: 2, MemoryBytes: 1 << 30, Runtimes: []string{"python"},
+			Os: "linux", Arch: "amd64", Cpus: 2, MemoryBytes: 1 << 30, Runtimes: []string{"python"}, Features: feature.Known(),
 		}}}},
 		{Op: &clusterpb.Command_PutToken{PutToken: &clusterpb.PutToken{Token: &clusterpb.Token{
 			Id: "admin", Hash: hash[:], Kind: clusterpb.TokenKind_TOKEN_KIND_API, Scopes: []clusterpb.Scope{clusterpb.Scope_SCOPE_ADMIN},

@@ -90,6 +90,7 @@ func (g resourceCommands[T]) names() cobra.CompletionFunc {
 // replaceFlag lets a create command replace what exists.
 func replaceFlag(cmd *cobra.Command, replace *bool) {
 	cmd.Flags().BoolVar(replace, "replace", false, "if it exists, replace its settings; those that you leave out get their defaults")
+	yesFlag(cmd) // the cluster asks before new settings delete data
 }
 
 // suggestReplace adds the remedy to the error of a creation, if that is a conflict and get finds the resource.

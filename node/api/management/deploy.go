@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
@@ -92,6 +91,11 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 		cfg.TimeoutMs = uint64(timeout.Milliseconds())
 	}
 	cfg = view.WithNetworkRules(app, state.WithDefaults(cfg))
+	if in.Flags != nil {
+		if err := deploy.RecordFlags(cfg, *in.Flags); err != nil {
+			return err
+		}
+	}
 	var changes []wire.Change
 	var warnings []string
 	if f := view.Function(app, state.FunctionName(name)); f != nil {
@@ -105,14 +109,17 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 		env, _ := s.Secrets.Env(c.R.Context(), before) // without it, every variable shows as new
 		changes = deploy.ConfigChanges(before.Config, env, cfg, in.Env)
 		if liveRevision != 0 {
-			cfg.ByHand = withSettings(before.Config.GetByHand(), changes)
+			if err := deploy.CheckUpdate(cfg, in.Env, changes); err != nil {
+				return err
+			}
+			deploy.RecordUpdate(cfg, before.Config, changes)
 			warnings = deploy.ExecutionWarnings(before, changes) // a deploy has them in its plan
 			warnings = append(warnings, deploy.UpdateWarnings(cfg, changes)...)
 		}
 	}
 	out, err := s.Deployer.Deploy(c.R.Context(), view, deploy.Request{
 		Op: &clusterpb.Deploy{App: string(app), Name: name, Config: cfg, KeepLive: in.KeepLive, Staged: in.Staged, ExpectedLiveRevision: liveRevision},
-		ID: c.ID, Env: in.Env, Caller: c.Caller, FailOn: in.FailOn, NoCheck: in.NoCheck, Propose: c.Propose,
+		ID: c.ID, Env: in.Env, Caller: c.Caller, FailOn: in.FailOn, NoCheck: in.NoCheck, Update: liveRevision != 0, Propose: c.Propose,
 	})
 	if err != nil {
 		return err
@@ -125,18 +132,6 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 	out.Changes = changes
 	out.Warnings = append(out.Warnings, warnings...)
 	return c.Reply(http.StatusCreated, out)
-}
-
-// withSettings appends the names of changed settings to a copy of names. If the list gets too long, it drops the oldest.
-func withSettings(names []string, changes []wire.Change) []string {
-	const kept = 100
-	names = slices.Clone(names)
-	for _, c := range changes {
-		if !slices.Contains(names, c.Setting) {
-			names = append(names, c.Setting)
-		}
-	}
-	return names[max(len(names)-kept, 0):]
 }
 
 // mergePatch applies a JSON merge patch (RFC 7396).

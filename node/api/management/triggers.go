@@ -150,6 +150,9 @@ func (s *Triggers) putTrigger(c *rest.Request, in wire.TriggerSpec) error {
 	}
 	deploy.Inherit(view, old, t, nil)
 	t.ByHand = true
+	if err := trigger.CheckNew(view, t); err != nil {
+		return rest.BadRequest(err.Error())
+	}
 	if err := deploy.CheckSchedule(old, t, s.Clock.Now()); err != nil {
 		return err
 	} else if err := s.checkFeed(c, view, t, nil); err != nil {

@@ -27,7 +27,7 @@ func (c *Request) Confirm(risks []string) { c.confirmed = risks }
 // ConfirmAll is for a request whose very purpose includes every risk.
 func (c *Request) ConfirmAll() { c.confirmsAll = true }
 
-// checkRisks refuses a command that would open a guarded route or drop an index, unless the client has confirmed that.
+// checkRisks refuses a command that would open a guarded route or delete data, unless the client has confirmed that.
 // It returns the state that it has judged by, or nil if there was nothing to judge.
 func (c *Request) checkRisks(cmd *clusterpb.Command) (judged *state.View, _ error) {
 	if !deploy.MayHaveRisks(cmd) || c.confirmsAll || Header(c.R, wire.HeaderConfirm) == "true" {

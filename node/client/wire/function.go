@@ -100,7 +100,13 @@ type DeployRequest struct {
 	NoCheck bool `json:"no_check,omitempty"`
 	// FailOn is a threshold as in [AdvisoryPolicy], which applies in addition to the app's.
 	FailOn string `json:"fail_on,omitempty"`
+	// Flags names the settings that came from flags, as a [Change] does. All others came from covey.yaml. If it is absent,
+	// that is unknown. Send it only if [Plan.RecordsFlags] is set.
+	Flags *[]string `json:"flags,omitempty"`
 }
+
+// TemporaryDatabase is the name of a [ProposedSetting] whose value is an entry for [FunctionSpec.TemporaryDatabases].
+const TemporaryDatabase = "temporary_databases"
 
 // UpdateRequest is the body of a PATCH on a function. See [DeployRequest] for its options.
 type UpdateRequest struct {

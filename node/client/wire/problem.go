@@ -49,7 +49,7 @@ const (
 	ResendIfIdempotent Resend = "if_idempotent"
 )
 
-// HeaderConfirm, with the value true, lets a request open a guarded route or drop an index.
+// HeaderConfirm, with the value true, lets a request open a guarded route, or change a setting in a way that deletes data.
 const HeaderConfirm = "X-Covey-Confirm"
 
 // Problem is the error document (RFC 9457, application/problem+json).

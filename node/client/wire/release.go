@@ -55,6 +55,12 @@ type Plan struct {
 	Warnings []string `json:"warnings,omitempty"`
 	// Versions holds the live version of each function afterwards, if it exists yet.
 	Versions map[string]uint64 `json:"versions,omitempty"`
+	// Flags has [DeployRequest.Flags] of each function's live version, if that is known. RecordsFlags means that every node takes that field.
+	Flags        map[string][]string `json:"flags,omitempty"`
+	RecordsFlags bool                `json:"records_flags,omitempty"`
+	// Leftovers names the running triggers that an earlier deploy of the function has made, that the description lacks,
+	// and that stay without [AppSpec.Prune].
+	Leftovers []string `json:"leftovers,omitempty"`
 	// Restores is the release that a rollback returns to.
 	Restores uint64 `json:"restores,omitempty"`
 	// Release is the app's current release once the plan is committed, and 0 before.

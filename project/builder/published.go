@@ -1,0 +1,195 @@
+package builder
+
+import (
+	"cmp"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/project"
+	"github.com/covey-dev/covey/project/manifest"
+)
+
+// This file has the one check for every folder that a public route serves.
+
+var (
+	dumpName = regexp.MustCompile(`(?i)(\.(sql|dump|dmp|pgdump|bson|rdb|mdb|accdb|sqlite3?|db|bak)(\.(gz|bz2|xz|zst|zip))?|(backup|dump)[^/]*\.(zip|tar|tgz|gz|bz2|xz|zst|7z|rar))$`)
+	phpName  = regexp.MustCompile(`(?i)\.(php\d?|phtml)([.~][^/]*)?$`)
+	// serverFile matches the files that another web server reads and hides, and password what they must not show.
+	serverFile = regexp.MustCompile(`(?i)(^|/)(_headers|netlify\.toml|web\.config|staticwebapp\.config\.json)$`)
+	password   = regexp.MustCompile(`(?i)Basic-Auth|password|connectionString|machineKey`)
+	// builtName matches what a bundler or a compiler of style sheets makes for browsers.
+	builtName = regexp.MustCompile(`(?i)\.(css|m?js|wasm|woff2?|ttf)$`)
+)
+
+// Tree is a set of files that a package takes from one place.
+type Tree struct {
+	// Dir is that folder on this machine, or "" for an archive.
+	Dir   string
+	FS    fs.FS
+	Files []archive.File
+	// Folder is the path in FS below which all Files lie. It is empty for the top.
+	Folder string
+	// hides means that the server withholds files whose names begin with a dot.
+	hides bool
+}
+
+// below returns the files that a route serves from one of the tree's folders, which may be a link.
+func (t Tree) below(folder string) Tree {
+	folder = path.Clean(folder)
+	if t.Dir != "" {
+		if name, inside := project.Relative(project.RealPath(t.Dir), project.RealPath(filepath.Join(t.Dir, folder))); inside {
+			folder = name
+		}
+	}
+	t.Folder = folder
+	t.hides = true
+	t.Files = slices.DeleteFunc(slices.Clone(t.Files), func(f archive.File) bool { return folder != "." && !strings.HasPrefix(f.Name, folder+"/") })
+	return t
+}
+
+// PublicHazards returns what a public route should not serve of a tree's files.
+func (s *Source) PublicHazards(t Tree) (all []manifest.Hazard) {
+	var ordinary []string
+	for _, f := range t.Files {
+		kind := privateKind(t.FS, f.Name)
+		if kind == "" {
+			ordinary = append(ordinary, f.Name)
+			continue
+		}
+		name := s.nameOf(t, f.Name)
+		all = append(all, manifest.Hazard{Name: "publish:" + name, OfPath: true, Reason: fmt.Sprintf(
+			"anyone could download %s, which looks like %s; list it in %s", name, kind, archive.IgnoreFile)})
+	}
+	return slices.Concat(all, s.accessRuleHazards(t), s.gitIgnoredHazards(t, ordinary))
+}
+
+// PackagedHazards is [Source.PublicHazards] for a folder of a package that has been deployed.
+func PackagedHazards(zipFile, folder string) ([]manifest.Hazard, error) {
+	t := &target{path: zipFile, close: func() {}}
+	defer func() { t.close() }()
+	if err := t.openZip(zipFile); err != nil {
+		return nil, err
+	}
+	return new(Source).PublicHazards(Tree{FS: t.files, Files: t.names}.below(folder)), nil
+}
+
+// privateKind describes a file that visitors should not get, or returns "".
+func privateKind(files fs.FS, name string) string {
+	switch s := sampleOf(files, name); {
+	case s.isSecret():
+		return "a secret"
+	case s.isDatabase():
+		return "a database"
+	case dumpName.MatchString(name), strings.HasPrefix(s.head, "PGDMP"):
+		return "a dump or a backup"
+	case phpName.MatchString(name):
+		return "a server's code"
+	case serverFile.MatchString(name):
+		if text, err := archive.ReadText(files, name); err != nil || password.MatchString(text) {
+			return "another server's settings, with passwords"
+		}
+	}
+	return ""
+}
+
+// accessRules maps the files from which other web servers learn who may see a path to what such a rule looks like.
+// They are those of Azure's Static Web Apps, Apache, IIS and Netlify.
+func accessRules() map[string]string {
+	return map[string]string{
+		"staticwebapp.config.json": `"allowedRoles"|"allowedIpRanges"|"forwardingGateway"|"statusCode"\s*:\s*"?40[134]`,
+		"routes.json":              `"allowedRoles"`,
+		".htaccess":                `(?m)^\s*(AuthType|Require|Deny)\s`,
+		"web.config":               `<(authorization|ipSecurity|hiddenSegments)`,
+		"_headers":                 `Basic-Auth`,
+		"_redirects":               `Role=`,
+		"netlify.toml":             `Basic-Auth|\bRole\s*=`,
+	}
+}
+
+// accessRuleHazards names the files that have kept visitors from parts of a folder elsewhere. They may be in that folder
+// or above it, up to the top of the function. Leaving such a file out of the package protects nothing, so it still counts.
+func (s *Source) accessRuleHazards(t Tree) (all []manifest.Hazard) {
+	rules := accessRules()
+	found := map[string]bool{}
+	search := func(in Tree, dir string) {
+		entries, _ := fs.ReadDir(in.FS, dir) // a folder that is missing has no rules
+		for _, e := range entries {
+			rule := rules[strings.ToLower(e.Name())]
+			if rule == "" || e.IsDir() {
+				continue
+			}
+			name := path.Join(dir, e.Name())
+			text, _ := archive.ReadText(in.FS, name) // the rules are ASCII, which survives any encoding error
+			if regexp.MustCompile("(?i)" + rule).MatchString(text) {
+				found[s.nameOf(in, name)] = true
+			}
+		}
+	}
+	searched := map[string]bool{}
+	for _, f := range t.Files {
+		for dir := path.Dir(f.Name); !searched[dir]; dir = path.Dir(dir) {
+			searched[dir] = true
+			search(t, dir)
+		}
+	}
+	if dir, inside := project.Relative(s.Dir, t.Dir); inside && t.Dir != "" {
+		for dir != "." {
+			dir = path.Dir(dir)
+			search(Tree{Dir: s.Dir, FS: os.DirFS(s.Dir)}, dir)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(found)) {
+		all = append(all, manifest.Hazard{Name: "rules:" + name, OfPath: true, Reason: fmt.Sprintf(
+			"Covey does not apply the access rules in %s, so anyone could get what they guard; list those files in %s and waive the rules, or give the route an authorizer",
+			name, archive.IgnoreFile)})
+	}
+	return all
+}
+
+// gitIgnoredHazards names those of a folder's files that their owner keeps out of Git. If Git ignores the whole folder, it is
+// the output of a build, and that says nothing about its files.
+func (s *Source) gitIgnoredHazards(t Tree, names []string) (all []manifest.Hazard) {
+	if t.Dir == "" {
+		return nil
+	}
+	top := repositoryOf(cmp.Or(s.Selection.Root, t.Dir))
+	dir, inside := project.Relative(top, t.Dir)
+	if !inside {
+		top, dir = t.Dir, "."
+	}
+	ignoredBy := archive.GitIgnored(os.DirFS(top))
+	if ignoredBy(path.Join(dir, t.Folder, "any-file")) != "" {
+		return nil
+	}
+	seen := map[string]bool{}
+	for _, name := range names {
+		hidden := t.hides && strings.Contains("/"+strings.Replace(name, ".well-known/", "", 1), "/.")
+		ignored := ignoredBy(path.Join(dir, name))
+		if ignored == "" || hidden || builtName.MatchString(name) || seen[ignored] {
+			continue
+		}
+		seen[ignored] = true
+		entry := s.nameOf(t, strings.TrimPrefix(ignored, dir+"/"))
+		all = append(all, manifest.Hazard{Name: "gitignored:" + entry, OfPath: true, Reason: fmt.Sprintf(
+			"anyone could download %s, although Git ignores it; list it in %s, or waive it if a build makes it", entry, archive.IgnoreFile)})
+	}
+	return all
+}
+
+// repositoryOf returns the top of the Git repository that has a folder, or else that folder.
+func repositoryOf(dir string) string {
+	for above := range project.Ancestors(project.RealPath(dir)) {
+		if project.Exists(filepath.Join(above, ".git")) {
+			return above
+		}
+	}
+	return dir
+}

@@ -1,0 +1,137 @@
+package builder
+
+import (
+	"fmt"
+	"io"
+	"io/fs"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
+	"github.com/covey-dev/covey/project"
+	"github.com/covey-dev/covey/project/manifest"
+	"github.com/covey-dev/covey/project/npm"
+)
+
+// This file finds the files that should not be in a package. See published.go for those that visitors should not get.
+
+// maxKeyFile is the size up to which a file is searched for a private key.
+const maxKeyFile = 16 << 10
+
+// DatabaseWaiver begins the waivers that declare a database file temporary.
+const DatabaseWaiver = "database:"
+
+var (
+	secretName = regexp.MustCompile(`(?i)^(id_(rsa|dsa|ecdsa|ed25519)|(credentials|secrets?)(\.(json|ya?ml|toml|txt|csv))?|kubeconfig|\.?htpasswd|\.env\..*|.*\.(env|key|p12|pfx|ppk|jks|kdbx|tfstate|tfvars|token))$`)
+	// templateName matches a file that only shows which secrets to fill in.
+	templateName = regexp.MustCompile(`(?i)(^|[._-])(example|sample|template)([._-]|$)`)
+	keyText      = regexp.MustCompile(`PRIVATE KEY( BLOCK)?-----(\s|\\n)+[\w+/]|\bAKIA[A-Z2-7]{16}\b`)
+	databaseName = regexp.MustCompile(`(?i)\.(sqlite3?|db3?|duckdb)(-wal|-journal)?$`)
+	// vendored matches the files of dependencies, which often contain test keys and reference data.
+	vendored = regexp.MustCompile(`(^|/)(node_modules|vendor|site-packages|botocore)/`)
+)
+
+// sample is a file's name, and its content up to maxKeyFile.
+type sample struct {
+	name, head string
+	whole      bool
+}
+
+// sampleOf follows a link, as a server would.
+func sampleOf(files fs.FS, name string) sample {
+	s := sample{name: name}
+	f, err := files.Open(name)
+	if err != nil {
+		return s // packing reports the error
+	}
+	defer f.Close() // read-only
+	head, _ := io.ReadAll(io.LimitReader(f, maxKeyFile+1))
+	s.head = string(head)
+	s.whole = len(head) <= maxKeyFile
+	return s
+}
+
+func (s sample) isSecret() bool {
+	base := path.Base(s.name)
+	if secretName.MatchString(base) && !templateName.MatchString(base) {
+		return true
+	}
+	mayHoldKey := s.whole && (strings.Contains(s.head, "PRIVATE KEY") || strings.Contains(s.head, "AKIA"))
+	// AWS's documentation has access keys that end like this.
+	return mayHoldKey && slices.ContainsFunc(keyText.FindAllString(s.head, -1), func(key string) bool { return !strings.HasSuffix(key, "EXAMPLE") })
+}
+
+func (s sample) isDatabase() bool {
+	return databaseName.MatchString(s.name) || strings.HasPrefix(s.head, "SQLite format 3\x00")
+}
+
+// fileHazards checks the files of a package, of which public routes serve some folders.
+func (s *Source) fileHazards(t *target, traits runtimeinfo.Traits, public []string) (all []manifest.Hazard) {
+	if traits.Code == runtimeinfo.Binary { // the package is only the program
+		return nil
+	}
+	tree := Tree{FS: t.files, Files: t.names}
+	if t.kind == directory {
+		tree.Dir = t.path
+	}
+	served := map[string]bool{}
+	for _, folder := range public {
+		part := tree.below(folder)
+		all = append(all, s.PublicHazards(part)...)
+		for _, f := range part.Files {
+			served[f.Name] = true
+		}
+	}
+	for _, f := range t.names {
+		if f.Link != "" || vendored.MatchString(f.Name) {
+			continue
+		}
+		file := sample{name: f.Name}
+		if t.kind == directory { // another tool has filled an archive, usually with dependencies
+			file = sampleOf(t.files, f.Name)
+		}
+		name := s.nameOf(tree, f.Name)
+		// Only a pattern that the owner has written brings a file such as .env here.
+		if !served[f.Name] && file.isSecret() && (t.kind != directory || !archive.IgnoredByDefault(f.Name)) {
+			all = append(all, secretHazard(name))
+		}
+		if !served[f.Name] && traits.WebServer && file.isDatabase() {
+			all = append(all, DatabaseHazard(f.Name))
+		}
+	}
+	return all
+}
+
+// nameOf returns the path of a tree's file from the function's folder, or else from the top of the tree.
+func (s *Source) nameOf(tree Tree, name string) string {
+	if dir, inside := project.Relative(s.Dir, tree.Dir); inside && tree.Dir != "" {
+		return path.Join(dir, name)
+	}
+	return name
+}
+
+func secretHazard(name string) manifest.Hazard {
+	return manifest.Hazard{Name: "package:" + name, OfPath: true, Reason: fmt.Sprintf(
+		"%s looks like a secret, and code is stored and backed up without encryption; list it in %s, and use `covey secret set`", name, archive.IgnoreFile)}
+}
+
+// DatabaseHazard describes a web app's database file. Its name starts at the app's working directory, or is absolute.
+func DatabaseHazard(name string) manifest.Hazard {
+	return manifest.Hazard{Name: DatabaseWaiver + name, OfPath: true, Reason: fmt.Sprintf(
+		"each instance would have its own database file %s, and lose what it writes there when it stops; keep the data in a table, a bucket or PostgreSQL, "+
+			"or waive the file if it is temporary or read-only", name)}
+}
+
+// localPackageHazards checks those files of an installation that come from the project's own workspace.
+func localPackageHazards(installed fs.FS, files []archive.File) (all []manifest.Hazard) {
+	for _, f := range files {
+		name, local := npm.LocalName(f.Name)
+		if local && f.Link == "" && !vendored.MatchString(name) && sampleOf(installed, f.Name).isSecret() {
+			all = append(all, secretHazard(name))
+		}
+	}
+	return all
+}

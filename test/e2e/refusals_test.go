@@ -1,0 +1,86 @@
+package e2e
+
+import (
+	"archive/zip"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/covey-dev/covey/test/testenv"
+)
+
+// pythonCluster returns one node that runs Python.
+func pythonCluster(t *testing.T) (*cluster, operator) {
+	testenv.Slow(t)
+	t.Parallel()
+	testenv.Root(t)
+	testenv.Program(t, "/usr/bin/python3")
+	c := newClusterWith(t, 1, func(int) []string { return []string{"--runtimes", "http,python"} })
+	return c, operator{t, c.nodes[0].dir}
+}
+
+func TestIntegrationVariablesFromFlagsAreNeitherDroppedNorPackaged(t *testing.T) {
+	_, o := pythonCluster(t)
+	const code = "import os\ndef handler(event, context): return os.environ['URL'] + os.environ['MODE']\n"
+	dir := folder(t, "main.py", code, "covey.yaml", "name: api\nenv: {MODE: test}", "live", "URL=db\nMODE=live\n")
+	o.do("deploy %s --env-file %[1]s/live --network none", dir)
+
+	saved := filepath.Join(t.TempDir(), "api.zip")
+	o.do("function download api %s", saved)
+	packed, err := zip.OpenReader(saved)
+	check(t, err)
+	defer packed.Close()
+	if len(packed.File) != 1 || packed.File[0].Name != "main.py" {
+		t.Errorf("the package has %d files, beginning with %s", len(packed.File), packed.File[0].Name)
+	}
+
+	check(t, os.WriteFile(dir+"/main.py", []byte(code+"# a fix\n"), 0o644))
+	o.expect(false, "(env.MODE, env.URL, network;", "deploy %s", dir)
+	o.expect(true, "dblive", "invoke api")
+	o.expect(false, "an update builds nothing", "function update api --env VITE_URL=a")
+	o.do("deploy %s --env-file %[1]s/live --network none", dir)
+}
+
+func TestIntegrationADatabaseFileRefusesOnlyADeploy(t *testing.T) {
+	c, o := pythonCluster(t)
+	const server = `
+import http.server, os, sqlite3
+databases = [sqlite3.connect(name) for name in os.environ.get("FILES", "").split()]
+for db in databases[:1]:
+    db.execute("pragma journal_mode=wal")
+    db.execute("create table if not exists orders(id)")
+http.server.HTTPServer(("", int(os.environ["PORT"])), http.server.SimpleHTTPRequestHandler).serve_forever()
+`
+	project := func(settings string) string {
+		return folder(t, "server.py", server, "index.html", "open", "covey.yaml",
+			"name: shop\ncommand: python3 server.py\ntriggers: {all: {route: /, auth: public}}\n"+settings)
+	}
+	o.expect(false, "waive: ['database:shop.db']", "deploy --yes %s", project("env: {FILES: shop.db}"))
+	o.expect(false, "", "function show shop")
+	o.expect(false, "waive: ['database:shop.db', 'database:/tmp/empty.sqlite']", "deploy %s",
+		project("env: {FILES: shop.db /tmp/empty.sqlite}\nwaive: database:shop.db"))
+	o.do("deploy %s", project("env: {FILES: shop.db /tmp/empty.sqlite}\nwaive: [database:shop.db, database:/tmp/*]"))
+
+	// Like one from an older build, this version has no waiver.
+	o.do("deploy --no-check %s", project("env: {FILES: old.db}"))
+	o.do("function update shop --timeout 1m")
+	o.do("restart shop")
+	o.do("deploy --yes %s", project(""))
+	o.do("rollback --app default --yes")
+	o.expect(true, "FILES", "function show shop")
+	if got := (site{c.nodes[0].api, "/app/default"}).do("GET", "", nil); !strings.Contains(got, "open") {
+		t.Errorf("after the rollback: %s", got)
+	}
+}
+
+func TestIntegrationACommandCannotPublishWhatADeployWouldRefuse(t *testing.T) {
+	_, o := pythonCluster(t)
+	dir := folder(t, "main.py", "def handler(e, c): pass", "covey.yaml", "name: web", "public/a.html", "", "data/users", "SQLite format 3\x00")
+	o.do("deploy %s", dir)
+	o.expect(false, "anyone could download data/users", "trigger create data web --route /data/{path*} --auth public --set staticDir=data")
+	o.do("trigger create data web --route /data/{path*} --set staticDir=data")
+	o.do("trigger create files web --route /files/{path*} --auth public --set staticDir=public")
+	check(t, os.WriteFile(dir+"/public/dump.sql", nil, 0o644))
+	o.expect(false, "waive: ['publish:public/dump.sql']", "deploy %s", dir)
+}
