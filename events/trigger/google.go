@@ -122,7 +122,7 @@ func checkGoogleEvents(view *state.View, t *clusterpb.Trigger) error {
 		return errors.New("format: the function would get this trigger's events as they are, which one of the first generation sees as empty; " +
 			"only a topic, a bucket or a table without batch sends Google's. If that is what you want, set format: raw")
 	case isGoogle && kind == state.BucketSource && len(t.GetChanges()) == 0:
-		return errors.New("changes: the function would get both new and deleted objects, unlike on Google Cloud; choose created or removed")
+		return errors.New("changes: the function would get both new and deleted objects, unlike on Google Cloud; choose created or removed, or list both")
 	case isGoogle && kind == state.TableSource && hiddenSignature:
 		return errors.New("firestore: the function would get protobuf, which suits only the second generation; " +
 			"replace FUNCTION_SIGNATURE_TYPE with --signature-type in the command")

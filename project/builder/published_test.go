@@ -103,6 +103,7 @@ func TestWhatAPackageWouldLoseOrLeakMustBeWaived(t *testing.T) {
 	const server = "command: python3 app.py"
 	for want, files := range map[string]map[string]string{
 		"package:a/account.json package:prod.env": {"prod.env": "", "a/account.json": privateKey, "vendor/test.key": "", "keys.md": "AKIAIOSFODNN7EXAMPLE"},
+		"package:own/test.key":                    {"own/test.key": "", "lib/test.key": "", "lib-1.dist-info/RECORD": "lib/test.key,sha256=a,0\n"},
 		"database:data/shop":                      {"covey.yaml": server, "data/shop": sqliteFile},
 		"":                                        {"covey.yaml": "runtime: python", "places.sqlite": sqliteFile, "Procfile": "release: migrate"},
 		"procfile:release procfile:worker":        {"Procfile": "web: python3 app.py\r\nworker: work\r\nrelease: migrate\r\n"},
@@ -171,14 +172,17 @@ func TestAnImageCannotCopyAnEnvFile(t *testing.T) {
 
 func TestAMisspelledManifestIsRefused(t *testing.T) {
 	t.Parallel()
-	for _, name := range []string{"covey.yml", "Covey.YML", ".covey.yaml", "covey.yaml.txt", "covey.json", "covey.toml"} {
+	for _, name := range []string{"covey.yml", "Covey.YML", ".covey.yaml", "covey.yaml.txt"} {
 		for _, files := range []map[string]string{{name: ""}, {name: "", "covey.yaml": ""}, {"covey.yaml": "functions: {api: api}", "api/" + name: ""}} {
 			if _, err := loadOne(testenv.Tree(t, files)); err == nil || !strings.Contains(err.Error(), name+": Covey reads only covey.yaml") {
 				t.Errorf("%q: got %v", files, err)
 			}
 		}
 	}
-	if _, err := loadOne(testenv.Tree(t, map[string]string{"covey.yaml": "", "covey.schema.json": "", "covey.yaml.orig": ""})); err != nil {
+	if _, err := loadOne(testenv.Tree(t, map[string]string{"covey.toml": ""})); err == nil {
+		t.Error("a manifest in another format was ignored")
+	}
+	if _, err := loadOne(testenv.Tree(t, map[string]string{"covey.yaml": "", "covey.json": "", "covey.schema.json": "", "covey.yaml.orig": ""})); err != nil {
 		t.Error(err)
 	}
 }

@@ -85,8 +85,9 @@ func (s *Source) fileHazards(t *target, traits runtimeinfo.Traits, public []stri
 			served[f.Name] = true
 		}
 	}
+	installed := t.pythonPackageFiles()
 	for _, f := range t.names {
-		if f.Link != "" || vendored.MatchString(f.Name) {
+		if f.Link != "" || installed[f.Name] || vendored.MatchString(f.Name) {
 			continue
 		}
 		file := sample{name: f.Name}
@@ -105,6 +106,19 @@ func (s *Source) fileHazards(t *target, traits runtimeinfo.Traits, public []stri
 	return all
 }
 
+// pythonPackageFiles returns the files that pip has installed among a function's own, as `sam build` has it do.
+func (t *target) pythonPackageFiles() map[string]bool {
+	installed := map[string]bool{}
+	for _, name := range t.matching(func(f archive.File) bool { return strings.HasSuffix(f.Name, ".dist-info/RECORD") }) {
+		record, _ := archive.ReadText(t.files, name) // without it, the package's files are checked too
+		for line := range strings.Lines(record) {
+			file, _, _ := strings.Cut(line, ",")
+			installed[path.Join(path.Dir(path.Dir(name)), file)] = true
+		}
+	}
+	return installed
+}
+
 // nameOf returns the path of a tree's file from the function's folder, or else from the top of the tree.
 func (s *Source) nameOf(tree Tree, name string) string {
 	if dir, inside := project.Relative(s.Dir, tree.Dir); inside && tree.Dir != "" {
@@ -115,7 +129,7 @@ func (s *Source) nameOf(tree Tree, name string) string {
 
 func secretHazard(name string) manifest.Hazard {
 	return manifest.Hazard{Name: "package:" + name, OfPath: true, Reason: fmt.Sprintf(
-		"%s looks like a secret, and code is stored and backed up without encryption; list it in %s, and use `covey secret set`", name, archive.IgnoreFile)}
+		"%s looks like a secret, and code is stored and backed up without encryption; remove it or list it in %s, and use `covey secret set`", name, archive.IgnoreFile)}
 }
 
 // DatabaseHazard describes a web app's database file. Its name starts at the app's working directory, or is absolute.

@@ -105,7 +105,7 @@ func Nearest(dir string) (found, app string, err error) {
 		if info, err := os.Stat(dir); err == nil && info.Mode()&fs.ModeSticky != 0 {
 			break // as in /tmp, any user may have put a file there
 		}
-		if err := CheckFileName(dir); err != nil {
+		if err := refuseNames(dir, misspelling); err != nil {
 			return "", "", err
 		}
 		if text, err := archive.ReadText(os.DirFS(dir), FileName); errors.Is(err, textfile.ErrEncoding) {

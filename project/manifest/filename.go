@@ -1,21 +1,33 @@
 package manifest
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
 )
 
-// misspelling matches what people type for FileName, and what an editor on Windows makes of it.
-var misspelling = regexp.MustCompile(`(?i)^\s*[._]?(covey|convey)(\.config)?\.(ya?ml|yam|ymal|json|toml)(\.txt|\.ya?ml)?\s*$`)
+var (
+	// misspelling matches what people type for FileName, and what an editor on Windows makes of it.
+	misspelling = regexp.MustCompile(`(?i)^\s*[._]?covey(\.config)?\.(ya?ml|yam|ymal)(\.txt|\.ya?ml)?\s*$`)
+	// otherFormat may also match the saved output of a command.
+	otherFormat = regexp.MustCompile(`(?i)^covey(\.config)?\.(json|toml)$`)
+)
 
-// CheckFileName returns an error if dir has a file that seems meant as its manifest, but that no command reads.
-// A second file beside the manifest is an error too, because its owner may be editing the wrong one.
+// CheckFileName returns an error if a folder to deploy has a file that seems meant as its manifest, but that no command reads.
+// A misspelled file beside the manifest is an error too, because its owner may be editing the wrong one.
 func CheckFileName(dir string) error {
+	if _, err := os.Stat(filepath.Join(dir, FileName)); err != nil {
+		return cmp.Or(refuseNames(dir, misspelling), refuseNames(dir, otherFormat))
+	}
+	return refuseNames(dir, misspelling)
+}
+
+func refuseNames(dir string, wrong *regexp.Regexp) error {
 	entries, _ := os.ReadDir(dir) // reading the project reports the error
 	for _, e := range entries {
-		if e.IsDir() || e.Name() == FileName || !misspelling.MatchString(e.Name()) {
+		if e.IsDir() || e.Name() == FileName || !wrong.MatchString(e.Name()) {
 			continue
 		}
 		found, _ := os.Stat(filepath.Join(dir, e.Name())) // SameFile is false for nil

@@ -13,7 +13,8 @@ import (
 // maxDropped is how many settings a question names.
 const maxDropped = 10
 
-// compareFlags adds a risk for each function that would lose what an earlier deploy took from its flags.
+// compareFlags adds a risk for each function that would lose what an earlier deploy took from its flags. A deploy
+// without a covey.yaml must also confirm that it drops what came from one.
 func (r *Release) compareFlags() {
 	for _, src := range r.Sources {
 		function := src.Manifest.Name
@@ -21,28 +22,29 @@ func (r *Release) compareFlags() {
 		if !recorded && r.File.Whole { // an app's deploy takes no such flags
 			continue
 		}
+		unknownOrigin := !recorded || r.File.Dir == ""
 		var dropped []string
 		changes := r.changesOf(function, earlier)
 		newDefaults := slices.ContainsFunc(changes, func(c wire.Change) bool { return c.Setting == "runtime" })
 		for _, c := range changes {
-			mayBeFlag := slices.Contains(earlier, c.Setting)
-			if !recorded && (c.To == "" || !newDefaults) {
-				mayBeFlag = r.removes(src.Manifest, c)
+			lost := slices.Contains(earlier, c.Setting)
+			if unknownOrigin && (c.To == "" || !newDefaults) {
+				lost = lost || r.removes(src.Manifest, c)
 			}
-			if mayBeFlag && !slices.Contains(r.Flags, c.Setting) && !slices.Contains(dropped, c.Setting) {
+			if lost && !slices.Contains(r.Flags, c.Setting) && !slices.Contains(dropped, c.Setting) {
 				dropped = append(dropped, c.Setting)
 			}
 		}
 		if more := len(dropped) - maxDropped; more > 0 {
 			dropped = append(dropped[:maxDropped], fmt.Sprintf("and %d more", more))
 		}
-		verb := "have set"
-		if !recorded {
-			verb = "may have set"
+		origin := "flags have set"
+		if unknownOrigin {
+			origin = "an earlier deploy has set"
 		}
 		if dropped != nil {
-			r.Risks = append(r.Risks, fmt.Sprintf("drop what flags %s in function %s (%s; to keep that, give the flags again, or put the values in %s)",
-				verb, function, strings.Join(dropped, ", "), manifest.FileName))
+			r.Risks = append(r.Risks, fmt.Sprintf("drop what %s in function %s (%s; to keep that, give it as flags, or in %s)",
+				origin, function, strings.Join(dropped, ", "), manifest.FileName))
 		}
 	}
 }

@@ -32,7 +32,7 @@ func TestWithoutARecordOfFlagsOnlyARemovalIsARisk(t *testing.T) {
 			Plan:   &wire.Plan{Steps: []wire.PlanStep{{Kind: "function", Name: "api", Changes: []wire.Change{c.change}}}},
 		}
 		r.compareFlags()
-		if got := strings.Join(r.Risks, ""); strings.Contains(got, "may have set in function api ("+c.change.Setting) != c.risk {
+		if got := strings.Join(r.Risks, ""); strings.Contains(got, "has set in function api ("+c.change.Setting) != c.risk {
 			t.Errorf("%+v: got %q", c.change, got)
 		}
 	}

@@ -232,7 +232,7 @@ func (b *bench) deployBatch(ctx context.Context, l batch, python string) error {
 	if err != nil {
 		return err
 	}
-	if err := b.runCLI(ctx, "deploy", "task", code, "--runtime", l.runtime, "--set", "network=none", "--set", fmt.Sprint("job=", l.job)); err != nil {
+	if err := b.runCLI(ctx, "deploy", "task", code, "--yes", "--runtime", l.runtime, "--set", "network=none", "--set", fmt.Sprint("job=", l.job)); err != nil {
 		return err
 	}
 	if l.quick {

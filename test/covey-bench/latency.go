@@ -370,7 +370,7 @@ func (b *bench) steadyCovey(ctx context.Context, l steadyLoad, s *server) (targe
 	}
 	for i := range max(l.functions, 1) {
 		name := fmt.Sprint("busy-", i)
-		if err := b.runCLI(ctx, slices.Concat([]string{"deploy", name, code}, l.program.flags())...); err != nil {
+		if err := b.runCLI(ctx, slices.Concat([]string{"deploy", name, code, "--yes"}, l.program.flags())...); err != nil {
 			return nil, err
 		}
 		if err := b.runCLI(ctx, "trigger", "create", name, name, "--route", "POST /"+name, "--auth", "public"); err != nil {

@@ -62,7 +62,7 @@ func (b *bench) deployWaiter(ctx context.Context, w waiter, flags ...string) err
 	if err != nil {
 		return err
 	}
-	if err := b.runCLI(ctx, slices.Concat([]string{"deploy", "wait", code, "--no-check"}, w.flags(), flags)...); err != nil {
+	if err := b.runCLI(ctx, slices.Concat([]string{"deploy", "wait", code, "--no-check", "--yes"}, w.flags(), flags)...); err != nil {
 		return err
 	}
 	if w.runtime == "http" {

@@ -139,8 +139,8 @@ func (a functionApp) refusals() {
 	original, err := os.ReadFile(a.dir + "/src/events.js")
 	check(a, err)
 	for code, want := range map[string]string{
-		`app.generic('flow', { trigger: { type: 'orchestrationTrigger', name: 'c' }, handler() {} });`:     "flow: Covey has no bindings for Durable Functions",
-		`app.http('window', { route: 'VAULT/{thing?}', authLevel: 'anonymous', handler() {} });`:           "window: its route /api/VAULT/{thing?} is also that of vault",
+		`app.generic('flow', { trigger: { type: 'orchestrationTrigger', name: 'c' }, handler() {} });`:     "flow would not run: Covey has no bindings for Durable Functions",
+		`app.http('window', { route: 'VAULT/{thing?}', authLevel: 'anonymous', handler() {} });`:           "window would not run: its route /api/VAULT/{thing?} is also that of vault",
 		`throw new Error('loaded as ' + process.env.AZURE_FUNCTIONS_ENVIRONMENT + ' in ' + process.cwd())`: "loaded as Production in /",
 	} {
 		a.write("src/events.js", string(original)+code)
@@ -244,7 +244,7 @@ func (a functionApp) streams() {
 
 // The host still answers while its worker spins, and must not hide that from the node.
 func (a functionApp) hangs() {
-	a.expect(true, "", "deploy", a.dir, "--timeout", "2s", "--max-instances", "1")
+	a.expect(true, "", "deploy", a.dir, "--yes", "--timeout", "2s", "--max-instances", "1")
 	if got := a.ask(0, "GET /api/spin", ""); !strings.HasPrefix(got, "504") {
 		a.Errorf("got %s", got)
 	}

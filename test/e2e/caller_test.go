@@ -147,7 +147,7 @@ func TestIntegrationStatusNamesALeakUntilItIsFixed(t *testing.T) {
 		_, _ = leaky.Invoke(t.Context(), 1<<20) // one in fifty is killed
 	}
 	o.awaitSaid("default/leaky:1 keeps running out of memory", "status")
-	o.do("deploy leaky %s --memory 1GiB", dir)
+	o.do("deploy leaky %s --memory 1GiB --yes", dir)
 	testenv.Until(t, "the status has calmed down", func() bool { return !strings.Contains(o.do("status"), "out of memory") })
 }
 

@@ -31,7 +31,8 @@ def handler(e, c): return " ".join([shared.WORD, open("/opt/data.txt").read(), s
 	o.expect(true, "later seed tool no", "invoke native -d {}")
 	o.do("deploy module %s --runtime lambda"+layers, folder(t, "index.mjs", "import {word} from '@team/shared'; export const handler = async () => word"))
 	o.expect(true, "base", "invoke module -d {}")
-	o.do("deploy extended %s --runtime lambda --set layers=%s", folder(t, "index.mjs", "export const handler = async () => 1"), folder(t, "extensions/telemetry", "#!/bin/sh"))
+	o.do("deploy extended %s --runtime lambda --set waive=extension:telemetry --set layers=%s",
+		folder(t, "index.mjs", "export const handler = async () => 1"), folder(t, "extensions/telemetry", "#!/bin/sh"))
 	o.expect(true, "1", "invoke extended -d {}")
 	testenv.Until(t, "the log names the extension", func() bool { return strings.Contains(o.do("logs extended"), `"telemetry" does not run`) })
 	o.expect(false, "missing.zip", "deploy module %s --set layers=missing.zip", folder(t, "index.mjs", ""))

@@ -199,7 +199,7 @@ func TestIntegrationAWSClientsFindCovey(t *testing.T) {
 	s.call("the real one", "boto", "fetch", "https://www.files.example.com/")
 	python, javascript := s.call("AWSAccessKeyId", "boto", "sign"), s.call("X-Amz-Signature", "sdk", "sign")
 	for _, setting := range []string{"--set network=internet --env AWS_ACCESS_KEY_ID=AKIA", "--set network=" + sqs} {
-		s.deploy("sdk", "--set nodeSelector.n=0 "+setting)
+		s.deploy("sdk", "--yes --set nodeSelector.n=0 "+setting)
 		s.call("the real one", "sdk", "fetch", "https://"+sqs)
 	}
 

@@ -12,8 +12,6 @@ import (
 
 // pythonCluster returns one node that runs Python.
 func pythonCluster(t *testing.T) (*cluster, operator) {
-	testenv.Slow(t)
-	t.Parallel()
 	testenv.Root(t)
 	testenv.Program(t, "/usr/bin/python3")
 	c := newClusterWith(t, 1, func(int) []string { return []string{"--runtimes", "http,python"} })
@@ -21,6 +19,8 @@ func pythonCluster(t *testing.T) (*cluster, operator) {
 }
 
 func TestIntegrationVariablesFromFlagsAreNeitherDroppedNorPackaged(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
 	_, o := pythonCluster(t)
 	const code = "import os\ndef handler(event, context): return os.environ['URL'] + os.environ['MODE']\n"
 	dir := folder(t, "main.py", code, "covey.yaml", "name: api\nenv: {MODE: test}", "live", "URL=db\nMODE=live\n")
@@ -43,6 +43,8 @@ func TestIntegrationVariablesFromFlagsAreNeitherDroppedNorPackaged(t *testing.T)
 }
 
 func TestIntegrationADatabaseFileRefusesOnlyADeploy(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
 	c, o := pythonCluster(t)
 	const server = `
 import http.server, os, sqlite3
@@ -75,6 +77,8 @@ http.server.HTTPServer(("", int(os.environ["PORT"])), http.server.SimpleHTTPRequ
 }
 
 func TestIntegrationACommandCannotPublishWhatADeployWouldRefuse(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
 	_, o := pythonCluster(t)
 	dir := folder(t, "main.py", "def handler(e, c): pass", "covey.yaml", "name: web", "public/a.html", "", "data/users", "SQLite format 3\x00")
 	o.do("deploy %s", dir)

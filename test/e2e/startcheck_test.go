@@ -93,7 +93,7 @@ func TestIntegrationBrokenFunctionsFailAtDeploy(t *testing.T) {
 		{"f.wasm", "text", "", "not a version 1 WebAssembly module"},
 	} {
 		dir := folder(t, tc.file, tc.code, "covey.yaml", "startTimeout: 50s\ntriggers: {web: {route: /f}}")
-		refused(tc.want, append([]string{"deploy", "f", dir}, strings.Fields(tc.flags)...)...)
+		refused(tc.want, append([]string{"deploy", "f", dir, "--yes"}, strings.Fields(tc.flags)...)...)
 	}
 	refused("KeyError: 'A'", "function", "update", "f", "--unset", "env.A")
 	refused("KeyError: 'A'", "deploy", "first", folder(t, "main.py", good), "--set", "startTimeout=50s")

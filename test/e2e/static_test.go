@@ -114,7 +114,7 @@ func TestStaticFiles(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "covey.yaml"), []byte(guarded), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	c.covey("deploy", dir, "--data-dir", n.dir)
+	c.covey("deploy", dir, "--prune=false", "--data-dir", n.dir)
 	expect("GET", "/folder/about.html", 401, "")
 	expect("GET", "/folder/about", 404, "")
 
@@ -122,7 +122,7 @@ func TestStaticFiles(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "public/zeros"), make([]byte, 2<<20), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := covey("deploy", dir, "--data-dir", n.dir); err == nil || !strings.Contains(err.Error(), "--max-storage") {
+	if _, err := covey("deploy", dir, "--prune=false", "--data-dir", n.dir); err == nil || !strings.Contains(err.Error(), "--max-storage") {
 		t.Errorf("files that are small only while packed: %v", err)
 	}
 }

@@ -384,7 +384,7 @@ func testLongLived(t *testing.T, c *cluster, s site) {
 		return resp.Header.Get(wire.HeaderVersion)
 	}
 	old := version()
-	c.deploySite(t, "shop", "--timeout", "1s", "--set", "idleTTL=1s")
+	c.deploySite(t, "shop", "--yes", "--timeout", "1s", "--set", "idleTTL=1s")
 	testenv.Until(t, "the entry node knows the new version", func() bool { return cmp.Or(version(), old) != old })
 	if err := echo(first, 1); err != nil {
 		t.Errorf("a WebSocket did not get time to finish after a deploy: %v", err)
@@ -406,7 +406,7 @@ func testLongLived(t *testing.T, c *cluster, s site) {
 	if err := echo(second, 1); err != nil {
 		t.Errorf("another client's slow request ended a WebSocket: %v", err)
 	}
-	c.deploySite(t, "shop")
+	c.deploySite(t, "shop", "--yes")
 	_ = second.SetDeadline(time.Now().Add(testenv.Timeout))
 	if _, err := second.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("a WebSocket of a replaced version ended with %v, want EOF", err)

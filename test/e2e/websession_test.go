@@ -135,7 +135,7 @@ func TestSoakHungWebServerIsReplaced(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	c := newClusterWith(t, 2, func(i int) []string { return []string{"--node-label", fmt.Sprint("n=", i)} })
-	s := c.deploySite(t, "shop", "--timeout", "3s")[1]
+	s := c.deploySite(t, "shop", "--yes", "--timeout", "3s")[1]
 	hung := s.instance(t)
 	if s.expect(t, "GET", "freeze", nil, "504 "); s.instance(t) == hung {
 		t.Error("a hung server was not replaced")

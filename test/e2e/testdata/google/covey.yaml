@@ -23,7 +23,7 @@ functions:
     command: functions-framework --target=second
     triggers:
       node2-news: {topic: news, format: google, minBackoff: 100ms}
-      node2-photos: {bucket: photos, format: google, minBackoff: 100ms}
+      node2-photos: {bucket: photos, changes: [created, removed], format: google, minBackoff: 100ms}
       node2-created: {table: users, firestore: created, minBackoff: 100ms}
       node2-updated: {table: users, firestore: updated, minBackoff: 100ms}
       node2-deleted: {table: users, firestore: deleted, minBackoff: 100ms}

@@ -1,1 +1,2 @@
 minInstances: 3
+waive: [ratelimit:LIMIT]
