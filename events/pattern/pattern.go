@@ -46,17 +46,32 @@ type Pattern struct {
 // Match reports whether the event, a JSON object, matches. To avoid repeating the work
 // for every rule, it assumes that the JSON has been validated. The result for invalid
 // JSON is unspecified.
-func (p *Pattern) Match(event []byte) (bool, error) {
+func (p *Pattern) Match(event []byte) (bool, error) { return p.match(event, bits{}) }
+
+// MayMatch is [Pattern.Match] for an event whose top-level member name should have been an object, but could not be
+// parsed. It assumes that the unknown object meets all conditions.
+func (p *Pattern) MayMatch(event []byte, name string) (bool, error) {
+	var assumed bits
+	for f := range p.root.fields {
+		assumed.put(f, p.root.fields[f].name == name && p.root.fields[f].sub != nil)
+	}
+	return p.match(event, assumed)
+}
+
+func (p *Pattern) match(event []byte, assumed bits) (bool, error) {
 	i := skipSpace(event, 0)
 	if i == len(event) || event[i] != '{' {
 		return false, nil
 	}
 	w := &work{left: baseSteps + stepsPerByte*len(event)}
-	ok, _ := p.root.match(w, event, i, 0)
+	met, _ := p.root.meet(w, event, i, 0)
 	if w.left < 0 {
 		return false, ErrTooMuchWork
 	}
-	return ok, nil
+	for word := range met {
+		met[word] |= assumed[word]
+	}
+	return p.root.required.matches(&met), nil
 }
 
 // object is the pattern for one JSON object in an event.
@@ -134,10 +149,16 @@ func (o *object) absent() bits {
 
 // match matches the object at data[i] in a single pass and returns its end offset.
 func (o *object) match(w *work, data []byte, i, depth int) (ok bool, end int) {
+	met, end := o.meet(w, data, i, depth)
+	return w.left >= 0 && o.required.matches(&met), end
+}
+
+// meet returns the fields that the object at data[i] matches, and its end offset.
+func (o *object) meet(w *work, data []byte, i, depth int) (met bits, end int) {
 	if !w.spend(len(o.fields)) {
-		return false, len(data)
+		return met, len(data)
 	}
-	met := o.absent()
+	met = o.absent()
 	var dotted bits // the fields that start a name with a dot
 	start := i
 	i = skipSpace(data, i+1)
@@ -154,8 +175,9 @@ func (o *object) match(w *work, data []byte, i, depth int) (ok bool, end int) {
 			if o.fields[f].name == string(name) {
 				// The alternatives of $or may each read the value again.
 				if i > 0 && !w.spend((i-value)/4) {
-					return false, len(data)
+					return met, len(data)
 				}
+				var ok bool
 				ok, i = o.fields[f].match(w, data, value, depth+1)
 				met.put(f, ok)
 			} else if o.fields[f].starts(name) {
@@ -173,7 +195,7 @@ func (o *object) match(w *work, data []byte, i, depth int) (ok bool, end int) {
 			met.put(f, o.fields[f].matchDotted(w, data[start:end], depth+1))
 		}
 	}
-	return o.required.matches(&met), end
+	return met, end
 }
 
 func (f *field) match(w *work, data []byte, i, depth int) (ok bool, end int) {

@@ -232,3 +232,45 @@ func (s *shop) policy(name string) events.Policy {
 func (s *shop) rule(name string) *dispatch.Rule {
 	return s.router.Rule(eventstest.Stored(s.store.View(), name))
 }
+
+func TestAPatternDeadLettersJSONThatItCannotRead(t *testing.T) {
+	t.Parallel()
+	const (
+		large                   = `{"detail":{"total":[{"numeric":[">",100]}]}}`
+		selected, dropped, dead = "selected", "dropped", "dead"
+	)
+	for _, c := range []struct{ name, pattern, contentType, body, want, reason string }{
+		{"valid", large, "application/json", `{"total":250}`, selected, ""},
+		{"valid, and too small", large, "application/json", `{"total":2}`, dropped, ""},
+		{"a trailing comma", large, "application/json", `{"total":250,}`, dead, "invalid character"},
+		{"NaN from Kafka, without a type", large, "", `{"total":250,"x":NaN}`, dead, "invalid character"},
+		{"no JSON at all", large, "application/vnd.order+json", `total=250`, dead, "invalid character"},
+		{"a mark", large, "application/json", "\ufeff" + `{"total":250}`, dead, "byte order mark"},
+		{"a mark through SNS", large, "text/plain; charset=utf-8", "\ufeff" + `{"total":250}`, dead, "byte order mark"},
+		{"UTF-16 through Kinesis", large, "application/octet-stream", "\xff\xfe{\x00}\x00", dead, "UTF-8"},
+		{"cut short by curl", large, "application/x-www-form-urlencoded", `{"total":25`, dead, "unexpected end"},
+		{"Windows-1252", `{"detail":{"name":["Zoë"]}}`, "application/json", `{"name":"Zo` + "\xeb" + `"}`, dead, "UTF-8"},
+		{"a name with a dot", `{"detail.total":[250]}`, "", `{"total":250`, dead, "unexpected end"},
+		{"one alternative", `{"$or":[{"source":["other"]},{"detail":{"total":[250]}}]}`, "", `{"total":250`, dead, "unexpected end"},
+		{"for another trigger", `{"source":["other"],"detail":{"total":[250]}}`, "", `{"total":250`, dropped, ""},
+		{"a pattern that ignores the payload", `{"source":["web"]}`, "", `{"total":250`, selected, ""},
+		{"a pattern for text", `{"detail":[{"prefix":"he"}]}`, "", "hello", selected, ""},
+		{"other text", `{"detail":[{"prefix":"he"}]}`, "", "bye", dropped, ""},
+		{"plain text", large, "text/plain", "hello", dropped, ""},
+		{"no payload", large, "application/json", "", dropped, ""},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			s := newShop(t)
+			s.trigger(state.TopicSource, matching(c.pattern))
+			m := &eventspb.Message{Id: "m", ContentType: c.contentType, Body: []byte(c.body), Attributes: map[string]string{"source": "web"}}
+			if accepted := s.policy("trigger/shop/t").Accept(m); accepted != (c.want != dropped) {
+				t.Errorf("the subscription has accepted it: %t", accepted)
+			}
+			ok, err := s.rule("trigger/shop/t").Filter(m)
+			if ok != (c.want == selected) || (err != nil) != (c.want == dead) || !strings.Contains(fmt.Sprint(err), c.reason) {
+				t.Errorf("got %t, %v; want it %s %s", ok, err, c.want, c.reason)
+			}
+		})
+	}
+}
