@@ -295,10 +295,7 @@ func (r *mapRun) lookUp(ctx context.Context, lookup wire.InvocationLookup) (mapF
 		if page.Answered < min(len(lookup.IDs), 1) || page.Answered > len(lookup.IDs) {
 			return found, fmt.Errorf("look for results: the response covers %d of %d calls", page.Answered, len(lookup.IDs))
 		}
-		if lookup.Function != "" {
-			if page.Backlog == nil {
-				return found, errors.New("look for results: the node is older than this client; upgrade it")
-			}
+		if page.Backlog != nil {
 			found.backlog = *page.Backlog
 		}
 		for i := range page.Found {

@@ -136,9 +136,6 @@ func (r *mapRun) begin(ctx context.Context) error {
 		}
 	}
 	found, err := r.lookUp(ctx, wire.InvocationLookup{Function: r.Call.Function})
-	if errors.Is(err, ErrInvalid) {
-		return fmt.Errorf("%w; if the node is older than this client, upgrade it", err)
-	}
 	if err == nil {
 		r.window.observe(found.backlog, 0, 0, time.Now())
 	}

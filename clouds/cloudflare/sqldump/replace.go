@@ -82,11 +82,11 @@ func (send Importer) upload(ctx context.Context, id string, schema []Object, d *
 	return parts, nil
 }
 
-// expect takes a step that must lead to a state. An older runtime ignores the step, and returns none.
+// expect takes a step that must lead to a state.
 func (send Importer) expect(ctx context.Context, step wire.SQLImport, want string) error {
 	state, err := send(ctx, step)
 	if err == nil && state != want {
-		return fmt.Errorf("the import is %q instead of %s; upgrade all nodes", state, want)
+		return fmt.Errorf("the import is %q instead of %s", state, want)
 	}
 	return err
 }
@@ -101,8 +101,8 @@ func (send Importer) cancel(ctx context.Context, id string, timeout time.Duratio
 	defer stop()
 	for {
 		state, err := send(ctx, wire.SQLImport{ID: id, Step: wire.SQLImportCancel})
-		if err == nil && state == "" {
-			err = errors.New("a node is too old for imports; upgrade it")
+		if ended := state == wire.SQLImportDone || state == wire.SQLImportCanceled; err == nil && !ended {
+			err = fmt.Errorf("the import is %q after its cancellation", state)
 		}
 		if err == nil || !backoff.Sleep(ctx, time.Second) {
 			return state, err

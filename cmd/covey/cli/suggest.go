@@ -166,9 +166,6 @@ func flagError(cmd *cobra.Command, err error) error {
 		return &usageError{err}
 	}
 	name := unknown.GetSpecifiedName()
-	if name == "dead" {
-		return usagef("%w; for dead letters, see `covey dlq --help`", err)
-	}
 	if name == "t" && cmd.Name() == "logs" { // Heroku's
 		return usagef("%w; to keep watching, run `covey logs --follow`", err)
 	}

@@ -212,9 +212,7 @@ func (g itemCommands) checkAll(ctx context.Context, c *client.Client, inputs []*
 		check, err := persist(ctx, func(ctx context.Context) (*wire.ImportCheck, error) {
 			return c.CheckImport(ctx, sum.App, sum.Table, b.lines, b.firstLine)
 		})
-		if errors.Is(err, client.ErrNotFound) { // the table has just been found
-			return fmt.Errorf("%w; if the table still exists, upgrade the node, which cannot check an import", err)
-		} else if err != nil {
+		if err != nil {
 			return err
 		}
 		all.Transactions += check.Transactions

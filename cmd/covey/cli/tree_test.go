@@ -212,8 +212,8 @@ func TestCommandsOfOtherToolsNameOurs(t *testing.T) {
 		"auth login": "covey login", "tail": "covey logs --follow", "logs --tail": "covey logs --follow",
 		"secrets unset A": "covey secret delete", "cluster context list": "covey context", "app releases list": "covey release",
 		"table delete users:ann": "covey item delete users:ann", "bucket ls photos": "covey object list photos",
-		"bucket cp a b:c": "covey object copy", "queue purge orders --dead": "covey dlq",
-		"logs -t": "covey logs --follow", "start web": "covey invoke", "secret set A=b": "covey secret set NAME",
+		"bucket cp a b:c": "covey object copy",
+		"logs -t":         "covey logs --follow", "start web": "covey invoke", "secret set A=b": "covey secret set NAME",
 		"bucket rm photos a.txt": "covey object delete photos:a.txt", "table rm users:* -a shop": "covey item delete 'users:*' --app shop",
 		"dlq delete jobs": "purge", "item show a:b": "get",
 	} {
