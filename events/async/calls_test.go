@@ -195,9 +195,9 @@ func TestAcceptedCallRunsAndKeepsItsResult(t *testing.T) {
 	if _, err := o.calls.Status(t.Context(), "other", "small"); !errors.Is(err, events.ErrNotFound) {
 		t.Errorf("another app sees the call: %v", err)
 	}
-	all, more, err := o.calls.List(t.Context(), "default", Query{Limit: 10})
-	if err != nil || more || len(all) != 2 {
-		t.Errorf("list %+v, %v, %v", all, more, err)
+	all, err := o.calls.List(t.Context(), "default", Query{Limit: 10})
+	if err != nil || all.More || len(all.Calls) != 2 {
+		t.Errorf("list %+v, %v", all, err)
 	}
 }
 
@@ -276,6 +276,17 @@ func TestCancelSaysWhenTheNextJobMayOverlap(t *testing.T) {
 		}
 		o.until("r", StatusRunning)
 		o.calls.cfg.Rules = func(string) *dispatch.Rule { return &dispatch.Rule{App: "default", Function: "f", Job: true} }
+		for _, waits := range []bool{false, true} {
+			if waits {
+				job.Message = events.Encode(&eventspb.Message{Id: "next", Key: key})
+				if _, err := o.calls.cfg.Log.Append(t.Context(), job); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if risk, err := o.calls.CancelRisk(t.Context(), "default", "r"); err != nil || (risk != "") != (waits && key != "") {
+				t.Errorf("with the key %q, and another job that waits (%t): got %q, %v", key, waits, risk, err)
+			}
+		}
 		if overlaps, err := o.calls.Cancel(t.Context(), "default", "r"); err != nil || overlaps != (key != "") {
 			t.Errorf("with the key %q: got %v, %v", key, overlaps, err)
 		}

@@ -4,14 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
-	"github.com/oklog/ulid/v2"
-
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/asserted"
 )
 
@@ -118,6 +120,41 @@ func (c *Calls) statusOf(app string, m *eventspb.Stored) (*Status, bool) {
 	return s, true
 }
 
+// maxStopTimeout is the longest stopTimeout that a function may have.
+const maxStopTimeout = 5 * time.Minute
+
+// CancelRisk says what would go wrong if [Calls.Cancel] stopped a job now, or returns "". A job counts as finished while
+// it stops, so one that waits for it may start beside it.
+func (c *Calls) CancelRisk(ctx context.Context, app, id string) (risk string, _ error) {
+	const overlap = "let the next job start while this one is still stopping, although they must not overlap (to avoid that, pause the trigger first)"
+	s, err := c.Status(ctx, app, id)
+	if err != nil || !s.Job || s.Status != StatusRunning {
+		return "", err
+	}
+	queue, key := s.stored.GetQueue(), s.stored.GetMessage().GetKey()
+	var t *clusterpb.Trigger
+	if rule := c.cfg.Rules(queue); rule != nil {
+		t = c.cfg.View().Trigger(state.AppName(app), rule.Trigger)
+	}
+	if t.GetSchedule().GetNoOverlap() {
+		now := c.cfg.Clock.Now()
+		if next := trigger.NextRun(t, now); !next.IsZero() && next.Sub(now) < maxStopTimeout {
+			return overlap, nil
+		}
+	}
+	if key == "" || t.GetPaused() {
+		return "", nil
+	}
+	later, err := c.cfg.Inspector.Browse(ctx, &eventspb.BrowseRequest{Queue: queue, After: s.stored.GetSeq(), Max: MaxList})
+	if err != nil {
+		return "", fmt.Errorf("look for the jobs that wait for %s: %w", id, err)
+	}
+	if later.GetMore() || slices.ContainsFunc(later.GetMessages(), func(m *eventspb.Stored) bool { return m.GetMessage().GetKey() == key }) {
+		return overlap, nil
+	}
+	return "", nil
+}
+
 // Cancel removes a waiting call or stops a running one. It returns events.ErrNotFound
 // if the call has finished or does not exist. A job counts as finished while it stops, so overlaps
 // is true for a running one whose key or schedule may start another meanwhile.
@@ -160,119 +197,4 @@ func (c *Calls) Cancel(ctx context.Context, app, id string) (overlaps bool, _ er
 		return false, fmt.Errorf("record cancellation of %s: %w", id, err)
 	}
 	return overlaps, nil
-}
-
-// MaxList is the maximum number of calls that List returns.
-const MaxList = 1000
-
-// Query selects calls.
-type Query struct {
-	// Function selects one function; empty means all.
-	Function string
-	// Since omits finished calls that were accepted earlier. The time is taken from the
-	// ID, so calls with caller-chosen IDs may be omitted too.
-	Since time.Time
-	// Limit is the number of calls to return, at most MaxList.
-	Limit int
-	// Jobs selects only jobs, and Running only running calls.
-	Jobs, Running bool
-}
-
-func (q *Query) selects(function string, job bool) bool {
-	named := q.Function == "" || q.Function == function
-	return named && (job || !q.Jobs)
-}
-
-// List returns an app's unfinished calls followed by its finished ones, oldest first,
-// and reports whether there are more.
-func (c *Calls) List(ctx context.Context, app string, q Query) (calls []Status, more bool, err error) {
-	limit := min(max(q.Limit, 1), MaxList)
-	for _, kind := range []events.Kind{events.KindAsync, events.KindTrigger, events.KindQueue} {
-		info, err := c.cfg.Inspector.Inspect(ctx, events.Name(kind, app, ""))
-		if err != nil {
-			return nil, false, fmt.Errorf("list calls: %w", err)
-		}
-		for _, queue := range info.GetQueues() {
-			if rule := c.ruleOf(app, queue.GetQueue()); rule == nil || !q.selects(rule.Function, rule.Job) {
-				continue
-			}
-			found, err := c.unfinished(ctx, app, queue, q.Running, limit-len(calls)+1)
-			if err != nil {
-				return nil, false, fmt.Errorf("list calls in %s: %w", queue.GetQueue(), err)
-			}
-			calls = append(calls, found...)
-			if len(calls) > limit {
-				return calls[:limit], true, nil
-			}
-		}
-	}
-	if q.Running {
-		return calls, false, nil
-	}
-	return c.appendFinished(ctx, app, q, limit, calls)
-}
-
-// unfinished returns the first calls in a queue, or the first running ones. It stops reading
-// once it has limit of them.
-func (c *Calls) unfinished(ctx context.Context, app string, queue *eventspb.QueueInfo, running bool, limit int) (calls []Status, err error) {
-	req := &eventspb.BrowseRequest{Queue: queue.GetQueue(), Max: int32(limit)}
-	if running {
-		limit = min(limit, int(queue.GetLeased()))
-	}
-	// Delayed calls may precede the running ones, but a long backlog is not worth reading.
-	for read := 0; len(calls) < limit && read < 10*MaxList; {
-		page, err := c.cfg.Inspector.Browse(ctx, req)
-		if err != nil {
-			return nil, err
-		}
-		for _, m := range page.GetMessages() {
-			read = read + 1
-			req.After = m.GetSeq()
-			if s, ok := c.statusOf(app, m); ok && (!running || s.Status == StatusRunning) {
-				s.stored = nil // it holds the payload
-				calls = append(calls, *s)
-			}
-		}
-		if !page.GetMore() {
-			break
-		}
-	}
-	return calls, nil
-}
-
-// appendFinished appends the finished calls.
-func (c *Calls) appendFinished(ctx context.Context, app string, q Query, limit int, calls []Status) ([]Status, bool, error) {
-	after := ""
-	if ms := q.Since.UnixMilli(); ms > 0 {
-		var id ulid.ULID // the smallest ID with that timestamp
-		if err := id.SetTime(uint64(ms)); err == nil {
-			after = id.String()
-		}
-	}
-	for {
-		page, err := c.cfg.Store.Range(ctx, &eventspb.RangeRequest{Keyspace: dispatch.ResultKeyspace(app), After: after, Max: MaxList})
-		if err != nil {
-			return nil, false, fmt.Errorf("list results: %w", err)
-		}
-		for _, item := range page.GetItems() {
-			after = item.GetKey()
-			r, err := dispatch.ReadResult(item)
-			if err != nil {
-				return nil, false, err
-			}
-			if !q.selects(r.Function, r.Job) {
-				continue
-			}
-			if len(calls) == limit {
-				return calls, true, nil
-			}
-			r.Body = nil
-			r.Pieces = nil
-			r.Input = "" // a reader could guess a short payload from it
-			calls = append(calls, Status{ID: item.GetKey(), Result: *r})
-		}
-		if !page.GetMore() {
-			return calls, false, nil
-		}
-	}
 }

@@ -73,10 +73,17 @@ func (w *worker) redrive(ctx context.Context) error {
 		return err
 	}
 	lease := w.task.GetLease()
+	risk, err := w.RepairRisk(ctx, w.ref, "")
+	if err != nil && !errors.Is(err, ErrNotFound) { // the update finds that too
+		return err
+	}
 	_, err = w.update(ctx, w.ref, func(c *change) error {
 		c.settle = done(lease)
 		if w.task.GetMessage().GetId() != letterID(c.head) {
 			return nil // it has been resumed meanwhile
+		}
+		if risk != "" {
+			return conflict("a redrive would %s; to confirm that, run `covey execution resume %s/%s %s --yes`", risk, c.head.App, c.head.Function, c.head.Name)
 		}
 		v, err := successor(view, c.head, "")
 		if err != nil {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -50,26 +51,36 @@ func (e *Engine) Repair(ctx context.Context, ref Ref, qualifier, reason string) 
 	return e.awaitTrial(ctx, x)
 }
 
-// RepairWarning says why the replay of an execution that a repair has moved may have missed code that does not fit. It
-// returns "" if there is no such doubt. The SDKs compare only the types and the names of operations.
-func (e *Engine) RepairWarning(ctx context.Context, x *durablepb.Execution) string {
-	if x.FirstVersion == 0 || x.FirstVersion == x.Version {
-		return ""
-	}
-	_, operations, err := e.Get(ctx, RefOf(x))
+// RepairRisk says why [Engine.Repair] might move an execution to code that does not fit, without noticing. It returns ""
+// if there is no such doubt. The SDKs compare only the types and the names of operations.
+func (e *Engine) RepairRisk(ctx context.Context, ref Ref, qualifier string) (risk string, _ error) {
+	view, err := e.cfg.Control.Consistent(ctx)
 	if err != nil {
-		return fmt.Sprintf("execution %s has moved to version %d, but its history could not be checked for unnamed steps; see `covey execution show %s %[1]s`", x.Name, x.Version, x.Function)
+		return "", err
+	}
+	x, operations, err := e.Get(ctx, ref)
+	if err != nil || qualifier == "" && !hasFailed(x.Status) {
+		return "", err
+	}
+	// A weighted alias may give the repair any of its versions.
+	stays := true
+	for _, draw := range []float64{0, math.Nextafter(1, 0)} {
+		v, err := view.Resolve(state.AppName(x.App), state.FunctionName(x.Function), cmp.Or(qualifier, x.Qualifier, string(state.Live)), draw)
+		stays = stays && (err != nil || uint64(v.Key.Number) == x.Version) // the repair reports an error
+	}
+	if stays {
+		return "", nil
 	}
 	sdkOwned := map[string]bool{} // JavaScript gives the step in a waitForCallback no name
 	for _, op := range operations {
 		sdkOwned[op.Id] = op.SubType == "WaitForCallback"
 		hasResult := op.EndMs != 0 && (op.Type == TypeStep || op.Type == TypeInvoke)
-		if hasResult && op.Name == "" && !sdkOwned[op.ParentId] {
-			return fmt.Sprintf("execution %s has finished steps without names, so version %d gets their results by position alone; "+
-				"if it has added, removed or moved a step among them, run `covey execution stop %s %[1]s`", x.Name, x.Version, x.Function)
+		failed := op.Status == Failed // the repair repeats it
+		if hasResult && !failed && op.Name == "" && !sdkOwned[op.ParentId] {
+			return "give another version the results of unnamed steps by their position alone, which is wrong if it has added, removed or moved one of them", nil
 		}
 	}
-	return ""
+	return "", nil
 }
 
 // successor returns the version for a repair.

@@ -396,7 +396,7 @@ func TestPauseLetsJavaScriptRecordAStepThatBeganDuringACheckpoint(t *testing.T) 
 	})
 }
 
-func TestARepairPastUnnamedStepsWarns(t *testing.T) {
+func TestARepairPastUnnamedStepsIsARisk(t *testing.T) {
 	for want, history := range map[bool][]string{
 		true:  {"card STEP SUCCEED"},
 		false: {`card STEP SUCCEED "Name":"card"`, `ask CONTEXT START "SubType":"WaitForCallback"`, `send STEP SUCCEED "ParentId":"ask"`, "ask CONTEXT SUCCEED"},
@@ -404,21 +404,16 @@ func TestARepairPastUnnamedStepsWarns(t *testing.T) {
 		t.Run(fmt.Sprint(want), func(t *testing.T) {
 			simulate(t, func(f *fixture) {
 				in := f.begin("a")
-				warns := func() bool {
-					x, _, err := f.Get(f.Context(), in.ref)
+				risky := func() bool {
+					risk, err := f.RepairRisk(f.Context(), in.ref, "")
 					f.ok(err)
-					return f.RepairWarning(f.Context(), x) != ""
+					return risk != ""
 				}
 				in.checkpoint(append(history, "label STEP FAIL")...)
 				in.reply(bug)
-				f.equal(warns(), false)
+				f.equal(risky(), false)
 				f.deploy("order")
-				repaired := f.repair(in.ref, "")
-				f.next(0).reply(pending)
-				f.ok(repaired())
-				again := f.next(0)
-				f.equal(warns(), want)
-				again.reply(succeeded)
+				f.equal(risky(), want)
 			})
 		})
 	}

@@ -12,6 +12,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"unicode/utf8"
 
 	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/unicode"
@@ -35,11 +36,19 @@ func NewLineReader(r io.Reader) io.Reader {
 // Decode is [NewReader] for bytes in memory. After an error it still returns all of the text, with
 // the invalid bytes, for callers that only search another program's file for a hint.
 func Decode(raw []byte) ([]byte, error) {
+	if IsPlain(raw) {
+		return raw, nil
+	}
 	text, _, err := transform.Bytes(decoder(), raw)
 	if err == nil {
 		_, _, err = transform.Bytes(new(validator), text)
 	}
 	return text, err
+}
+
+// IsPlain reports whether [Decode] would return raw itself, without an error or a copy.
+func IsPlain(raw []byte) bool {
+	return utf8.Valid(raw) && !bytes.HasPrefix(raw, []byte("\ufeff")) && bytes.IndexByte(raw, 0) < 0
 }
 
 // ReadFile is [os.ReadFile] with [Decode]. Its errors name the file.

@@ -76,18 +76,20 @@ func (f *fakeCalls) OpenResponse(_ context.Context, _ string, r *dispatch.Result
 	return io.NopCloser(bytes.NewReader(r.Body)), nil
 }
 
+func (*fakeCalls) CancelRisk(context.Context, string, string) (string, error) { return "", nil }
+
 func (f *fakeCalls) Cancel(ctx context.Context, app, id string) (bool, error) {
 	_, err := f.Status(ctx, app, id)
 	return false, err
 }
 
-func (f *fakeCalls) List(ctx context.Context, app string, _ async.Query) (all []async.Status, more bool, err error) {
+func (f *fakeCalls) List(ctx context.Context, app string, _ async.Query) (page async.Listing, err error) {
 	for _, c := range f.accepted {
 		if s, err := f.Status(ctx, app, c.RequestID); err == nil {
-			all = append(all, *s)
+			page.Calls = append(page.Calls, *s)
 		}
 	}
-	return all, false, nil
+	return page, nil
 }
 
 func TestCallsThatNobodyWaitsForAreStored(t *testing.T) {

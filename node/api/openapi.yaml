@@ -517,6 +517,23 @@ paths:
       summary: Makes the messages due that wait for a retry (experimental)
       tags: [publish]
       x-experimental: true
+  /v1/apps/{app}/body-limit:
+    get:
+      operationId: bodyLimit
+      parameters: [{$ref: '#/components/parameters/path.app'}]
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/BodyLimit'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Returns the size of the largest event or synchronous call that this node accepts (experimental)
+      tags: [publish]
+      x-experimental: true
   /v1/apps/{app}/callbacks:
     post:
       description: It fails with 409 unless an execution waits for it.
@@ -1446,6 +1463,7 @@ paths:
         - {$ref: '#/components/parameters/limit'}
         - {$ref: '#/components/parameters/jobs'}
         - {$ref: '#/components/parameters/running'}
+        - {$ref: '#/components/parameters/marker'}
       responses:
         "200":
           content: {application/json: {schema: {$ref: '#/components/schemas/Invocations'}}}
@@ -2976,6 +2994,7 @@ paths:
         - {$ref: '#/components/parameters/path'}
         - {$ref: '#/components/parameters/since'}
         - {$ref: '#/components/parameters/limit'}
+        - {$ref: '#/components/parameters/marker'}
       responses:
         "200":
           content: {application/json: {schema: {$ref: '#/components/schemas/Requests'}}}
@@ -4239,6 +4258,11 @@ components:
           type: integer
         url: {description: '`url` is the prefix that belongs to the cluster.', type: string}
       required: [url, cached_bytes, pending, pending_bytes, unreported]
+      type: object
+    BodyLimit:
+      description: BodyLimit is a node's --max-body.
+      properties: {max_bytes: {type: integer}}
+      required: [max_bytes]
       type: object
     CARotation:
       description: CARotation is the state of the last rotation.
@@ -5554,6 +5578,9 @@ components:
       properties:
         items: {items: {$ref: '#/components/schemas/Invocation'}, type: array}
         more: {description: '`more` is set if the list was truncated.', type: boolean}
+        next:
+          description: '`next` is the marker of the next page. A list of running calls may be truncated without one, if over 10,000 waiting calls precede them.'
+          type: string
       required: [items]
       type: object
     Item:
@@ -5580,6 +5607,9 @@ components:
       properties:
         items: {items: {$ref: '#/components/schemas/Item'}, type: array}
         more: {description: '`more` is set if there is another page.', type: boolean}
+        next:
+          description: '`next` is the parameter after for the next page of a typed table. Even an empty page may have one.'
+          type: string
         typed:
           description: '`typed` is set if the table is typed. The last page may then be empty.'
           type: boolean
@@ -6367,6 +6397,7 @@ components:
           description: '`missing` names the nodes that did not respond. The requests that entered there are not listed.'
           items: {type: string}
           type: array
+        next: {description: '`next` is the marker of the next page, if there is one.', type: string}
       required: [items]
       type: object
     Resend: {description: Resend indicates whether a failed call may be retried., type: string}
@@ -6379,10 +6410,14 @@ components:
           format: date-time
           type: string
         durable: {type: boolean}
+        job: {type: boolean}
         max_payload:
           description: '`max_payload` is the largest payload in bytes that the version takes, or 0 if only the app''s quota limits it.'
           type: integer
         number: {minimum: 0, type: integer}
+        program:
+          description: '`program` means that a call''s result is the files that a program leaves, or else its standard output.'
+          type: boolean
         waits_for:
           description: '`waits_for` is set while no node that the version selects is up, as in "a node with pool=rented", or while none has prepared its code.'
           type: string

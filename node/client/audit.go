@@ -1,10 +1,9 @@
 package client
 
 import (
+	"cmp"
 	"context"
-	"net/http"
 	"net/url"
-	"strconv"
 
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -18,23 +17,9 @@ func (c *Client) Audit(ctx context.Context, q wire.AuditQuery) (*wire.AuditRecor
 	setString(values, "outcome", q.Outcome)
 	setTime(values, "since", q.Since)
 	setTime(values, "until", q.Until)
-	all := &wire.AuditRecords{Items: []wire.AuditRecord{}}
-	for {
-		size := wire.MaxAuditPage
-		if q.Limit > 0 {
-			size = min(size, q.Limit-len(all.Items))
-		}
-		values.Set("limit", strconv.Itoa(size))
-		values.Set("before", strconv.FormatUint(q.Before, 10))
-		var page wire.AuditRecords
-		if err := c.fetch(ctx, http.MethodGet, withQuery("/v1/audit", values), nil, &page, true); err != nil {
-			return nil, err
-		}
-		all.Items = append(all.Items, page.Items...)
-		all.More = page.More
-		if !page.More || len(page.Items) == 0 || len(all.Items) == q.Limit {
-			return all, nil
-		}
-		q.Before = page.Items[len(page.Items)-1].Seq
-	}
+	return gather(cmp.Or(q.Limit, All), func(before string, size int) (*wire.AuditRecords, error) {
+		setCount(values, "limit", size)
+		setString(values, "before", numberOr(before, q.Before))
+		return get[wire.AuditRecords](ctx, c, withQuery("/v1/audit", values))
+	}, func(earlier, page *wire.AuditRecords) { page.Items = append(earlier.Items, page.Items...) })
 }

@@ -49,7 +49,7 @@ type Config struct {
 	// Warn, if set, receives the warning of a management request that succeeded, such as a node that
 	// has yet to apply it. It must be safe for concurrent use.
 	Warn func(text string)
-	// Confirm, if set, is asked before a request opens a guarded route or drops an index, and returns nil to go on.
+	// Confirm, if set, is asked before a risky request, such as one that opens a guarded route, and returns nil to go on.
 	// Without it, such a request fails with [ErrConflict]. It must be safe for concurrent use.
 	Confirm func(risk string) error
 	// Transport, if set, replaces the network and the settings for it.

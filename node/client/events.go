@@ -1,7 +1,9 @@
 package client
 
 import (
+	"cmp"
 	"context"
+	"iter"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -31,18 +33,34 @@ type ReadQuery struct {
 	Wait time.Duration
 }
 
-// Read returns records of a topic, bus, stream, bucket or table.
+// Read returns up to query.Max records of a topic, bus, stream, bucket or table. With query.Wait, it returns
+// the first that arrive, which may be fewer than the source has by then.
 func (c *Client) Read(ctx context.Context, app, kind, name string, query ReadQuery) (*wire.StreamRecords, error) {
-	values := url.Values{}
-	if query.From > 0 {
-		values.Set("from", strconv.FormatUint(query.From, 10))
-	}
-	setTime(values, "since", query.Since)
-	setCount(values, "max", query.Max)
+	fetch := c.readPage(ctx, app, kind, name, query)
 	if query.Wait > 0 {
-		values.Set("wait", query.Wait.String())
+		return fetch("", query.Max)
 	}
-	return get[wire.StreamRecords](ctx, c, withQuery(appPath(app, "sources", kind, name, "events"), values))
+	return gather(cmp.Or(query.Max, defaultLimit), fetch, func(earlier, page *wire.StreamRecords) { page.Items = append(earlier.Items, page.Items...) })
+}
+
+// ReadPages is [Client.Read] for more records than fit in memory. With query.Wait, it waits for each page.
+func (c *Client) ReadPages(ctx context.Context, app, kind, name string, query ReadQuery) iter.Seq2[*wire.StreamRecords, error] {
+	return Pages(cmp.Or(query.Max, defaultLimit), c.readPage(ctx, app, kind, name, query))
+}
+
+func (c *Client) readPage(ctx context.Context, app, kind, name string, query ReadQuery) func(string, int) (*wire.StreamRecords, error) {
+	return func(from string, size int) (*wire.StreamRecords, error) {
+		values := url.Values{}
+		setString(values, "from", numberOr(from, query.From))
+		if from == "" { // a position is more precise
+			setTime(values, "since", query.Since)
+		}
+		setCount(values, "max", min(size, maxPage))
+		if query.Wait > 0 {
+			values.Set("wait", query.Wait.String())
+		}
+		return get[wire.StreamRecords](ctx, c, withQuery(appPath(app, "sources", kind, name, "events"), values))
+	}
 }
 
 func setCount(values url.Values, key string, n int) {
@@ -51,7 +69,7 @@ func setCount(values url.Values, key string, n int) {
 	}
 }
 
-// Receive leases zero or more messages until they are settled or their visibility
+// Receive leases up to 100 messages until they are settled or their visibility
 // timeout expires. It does not retry after an unknown outcome; messages in a lost
 // response are redelivered when their leases expire.
 func (c *Client) Receive(ctx context.Context, app, queue string, in wire.ReceiveRequest) ([]wire.Received, error) {
@@ -75,18 +93,18 @@ type BrowseQuery struct {
 	Max   int // default 100
 }
 
-// Browse lists messages without leasing them. kind is "queue", "trigger", "async" or
-// "send", and name identifies the queue, trigger or function.
+// Browse lists up to query.Max messages without leasing them. kind is "queue", "trigger",
+// "async" or "send", and name identifies the queue, trigger or function.
 func (c *Client) Browse(ctx context.Context, app, kind, name string, query BrowseQuery) (*wire.StoredEvents, error) {
 	values := url.Values{}
 	if query.Dead {
 		values.Set("dead", "true")
 	}
-	if query.After > 0 {
-		values.Set("after", strconv.FormatUint(query.After, 10))
-	}
-	setCount(values, "max", query.Max)
-	return get[wire.StoredEvents](ctx, c, withQuery(appPath(app, "backlog", kind, name), values))
+	return gather(cmp.Or(query.Max, defaultLimit), func(after string, size int) (*wire.StoredEvents, error) {
+		setString(values, "after", numberOr(after, query.After))
+		setCount(values, "max", size)
+		return get[wire.StoredEvents](ctx, c, withQuery(appPath(app, "backlog", kind, name), values))
+	}, func(earlier, page *wire.StoredEvents) { page.Items = append(earlier.Items, page.Items...) })
 }
 
 // Purge deletes messages that are not in flight and returns the count. See Browse for

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -10,13 +11,22 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// Executions returns a page of an app's durable executions, newest first.
+// Executions returns up to q.Limit of an app's durable executions, newest first.
 func (c *Client) Executions(ctx context.Context, app string, q wire.ExecutionQuery) (*wire.Executions, error) {
-	query := url.Values{
-		"function": {q.Function}, "status": {q.Status}, "version": {fmt.Sprint(q.Version)}, "open": {fmt.Sprint(q.Open)},
-		"marker": {q.Marker}, "max": {fmt.Sprint(q.Limit)},
+	return gather(cmp.Or(q.Limit, defaultLimit), c.executionPage(ctx, app, q), func(earlier, page *wire.Executions) {
+		page.Items = append(earlier.Items, page.Items...)
+		page.Callers = earlier.Callers
+	})
+}
+
+func (c *Client) executionPage(ctx context.Context, app string, q wire.ExecutionQuery) func(string, int) (*wire.Executions, error) {
+	return func(marker string, size int) (*wire.Executions, error) {
+		query := url.Values{
+			"function": {q.Function}, "status": {q.Status}, "version": {fmt.Sprint(q.Version)}, "open": {fmt.Sprint(q.Open)},
+			"marker": {cmp.Or(marker, q.Marker)}, "max": {fmt.Sprint(size)},
+		}
+		return get[wire.Executions](ctx, c, appPath(app, "executions")+"?"+query.Encode())
 	}
-	return get[wire.Executions](ctx, c, appPath(app, "executions")+"?"+query.Encode())
 }
 
 // EachExecution calls do for every execution that matches q, newest first and for up to 16 at once. An
@@ -24,8 +34,9 @@ func (c *Client) Executions(ctx context.Context, app string, q wire.ExecutionQue
 func (c *Client) EachExecution(ctx context.Context, app string, q wire.ExecutionQuery, do func(wire.Execution) error) (done int, _ error) {
 	var first error
 	failed := 0
-	for q.Limit = 16; ; {
-		page, err := c.Executions(ctx, app, q)
+	const atOnce = 16
+	fetch := c.executionPage(ctx, app, q)
+	for page, err := range Pages(All, func(marker string, _ int) (*wire.Executions, error) { return fetch(marker, atOnce) }) {
 		if err != nil {
 			return done, err
 		}
@@ -45,10 +56,6 @@ func (c *Client) EachExecution(ctx context.Context, app string, q wire.Execution
 				first = err
 			}
 		}
-		q.Marker = page.Next
-		if q.Marker == "" {
-			break
-		}
 	}
 	if first != nil {
 		return done, fmt.Errorf("%d of %d failed, for example: %w", failed, failed+done, first)
@@ -58,9 +65,26 @@ func (c *Client) EachExecution(ctx context.Context, app string, q wire.Execution
 
 // Execution describes an execution of q.Function. q.Marker and q.Limit select the events of its timeline.
 func (c *Client) Execution(ctx context.Context, app, name string, q wire.ExecutionQuery) (*wire.ExecutionDetail, error) {
-	query := url.Values{"marker": {q.Marker}, "max": {fmt.Sprint(q.Limit)}}
-	return get[wire.ExecutionDetail](ctx, c, appPath(app, "executions", q.Function, name)+"?"+query.Encode())
+	all, err := gather(cmp.Or(q.Limit, defaultLimit), func(marker string, size int) (timelinePage, error) {
+		query := url.Values{"marker": {cmp.Or(marker, q.Marker)}, "max": {fmt.Sprint(size)}}
+		x, err := get[wire.ExecutionDetail](ctx, c, appPath(app, "executions", q.Function, name)+"?"+query.Encode())
+		return timelinePage{x, size}, err
+	}, func(later, page timelinePage) { // the pages go back in time
+		later.Timeline = append(page.Timeline, later.Timeline...)
+		later.Earlier = page.Earlier
+		*page.ExecutionDetail = *later.ExecutionDetail
+	})
+	return all.ExecutionDetail, err
 }
+
+// timelinePage counts events as the node does. One entry of a timeline may stand for several.
+type timelinePage struct {
+	*wire.ExecutionDetail
+	events int
+}
+
+func (p timelinePage) Len() int       { return p.events }
+func (p timelinePage) Cursor() string { return p.Earlier }
 
 // DeleteFunctionWithExecutions deletes a function, optionally with its triggers, and stops its open executions.
 func (c *Client) DeleteFunctionWithExecutions(ctx context.Context, app, name string, triggers bool) error {

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"io"
 	"net/http"
@@ -43,6 +44,13 @@ func (w ItemWrite) header() http.Header {
 // Items returns up to limit items whose keys start with prefix and sort after the key
 // after. A limit of 0 means 100.
 func (c *Client) Items(ctx context.Context, app, table, prefix, after string, limit int) (*wire.Items, error) {
+	return gather(cmp.Or(limit, defaultLimit), func(cursor string, size int) (*wire.Items, error) {
+		return c.ItemPage(ctx, app, table, prefix, cmp.Or(cursor, after), size)
+	}, func(earlier, page *wire.Items) { page.Items = append(earlier.Items, page.Items...) })
+}
+
+// ItemPage is like [Client.Items], but makes one request, which returns at most 1,000 items and 1 MiB. See [Pages].
+func (c *Client) ItemPage(ctx context.Context, app, table, prefix, after string, limit int) (*wire.Items, error) {
 	values := url.Values{}
 	setString(values, "prefix", prefix)
 	setString(values, "after", after)

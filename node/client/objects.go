@@ -43,6 +43,12 @@ type ObjectPage struct {
 	Next string `xml:"NextContinuationToken"`
 }
 
+// Len implements [Page].
+func (p *ObjectPage) Len() int { return len(p.Objects) + len(p.Folders) }
+
+// Cursor implements [Page].
+func (p *ObjectPage) Cursor() string { return p.Next }
+
 // objectPath returns the S3 path of a bucket or object.
 func objectPath(app, bucket, key string) string {
 	path := "/s3/" + url.PathEscape(app) + "/" + url.PathEscape(bucket)
@@ -53,7 +59,7 @@ func objectPath(app, bucket, key string) string {
 }
 
 // Objects lists a bucket's objects in key order. Unless all is set, keys with further
-// slashes are grouped into folders. next comes from the previous page.
+// slashes are grouped into folders. next comes from the previous page; see [Pages].
 func (c *Client) Objects(ctx context.Context, app, bucket, prefix, next string, all bool) (*ObjectPage, error) {
 	values := url.Values{"list-type": {"2"}, "encoding-type": {"url"}} // XML cannot hold most control characters
 	setString(values, "prefix", prefix)

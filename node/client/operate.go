@@ -11,6 +11,7 @@ import (
 	"iter"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"time"
 
@@ -165,8 +166,14 @@ func (c *Client) Requests(ctx context.Context, query wire.RequestQuery) (*wire.R
 	setString(values, "status", query.Status)
 	setString(values, "path", query.Path)
 	setTime(values, "since", query.Since)
-	setCount(values, "limit", query.Limit)
-	return get[wire.Requests](ctx, c, withQuery("/v1/requests", values))
+	return gather(cmp.Or(query.Limit, defaultLimit), func(marker string, size int) (*wire.Requests, error) {
+		setString(values, "marker", cmp.Or(marker, query.Marker))
+		setCount(values, "limit", size)
+		return get[wire.Requests](ctx, c, withQuery("/v1/requests", values))
+	}, func(earlier, page *wire.Requests) {
+		page.Items = append(earlier.Items, page.Items...)
+		page.Missing = slices.Compact(slices.Sorted(slices.Values(append(earlier.Missing, page.Missing...))))
+	})
 }
 
 // logsPath returns the path and query of a log request.

@@ -22,6 +22,12 @@ func (c *Client) TableStatus(ctx context.Context, app, table string) (*wire.Tabl
 	return &out, c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/tables/"+url.PathEscape(table)+"/status", nil, &out, true)
 }
 
+// BodyLimit returns the size of the largest event or synchronous call that this node accepts.
+func (c *Client) BodyLimit(ctx context.Context, app string) (*wire.BodyLimit, error) {
+	var out wire.BodyLimit
+	return &out, c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/body-limit", nil, &out, true)
+}
+
 // Backlog returns the sizes of an app's queues and streams.
 func (c *Client) Backlog(ctx context.Context, app string) (*wire.Backlog, error) {
 	var out wire.Backlog

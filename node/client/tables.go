@@ -34,7 +34,7 @@ func postLines[T any](ctx context.Context, c *Client, path string, lines []byte,
 	return &out, c.do(ctx, req, func(resp *http.Response) error { return readJSON(resp, &out) })
 }
 
-// ExportItems returns a page of a typed table. after is empty, or the Next of the previous page.
+// ExportItems returns a page of a typed table. after is empty, or the Next of the previous page; see [Pages].
 func (c *Client) ExportItems(ctx context.Context, app, table, after string) (*wire.ExportPage, error) {
 	values := url.Values{}
 	setString(values, "after", after)

@@ -109,6 +109,7 @@ nav:
       - reference/http.md
       - reference/delivery.md
       - reference/limits.md
+      - reference/text-files.md
       - reference/sandbox.md
       - reference/nodes.md
       - reference/metrics.md

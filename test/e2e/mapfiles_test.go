@@ -106,9 +106,38 @@ func TestLineOfShellWorksOnItsInputInPlace(t *testing.T) {
 		split) rm split; mkdir split; cat >split/part ;;
 		*) touch -r "$1" "$TMPDIR/time"; printf X 1<>"$1"; touch -r "$TMPDIR/time" "$1" ;;
 		esac`)
-	for _, want := range []string{"their results are empty", "3 had finished earlier"} {
+	for _, want := range []string{"changed no file for them: 1", "3 had finished earlier"} {
 		o.mapSays(true, want, "map edit %[1]s/in --out-dir %[1]s/out --resume run", dir)
-		wantFiles(t, dir+"/out", map[string]string{"caf\xe9": "Xb", "clean": "", "split/part": "ab"})
+		wantFiles(t, dir+"/out", map[string]string{"caf\xe9": "Xb", "split/part": "ab"})
+	}
+}
+
+func TestAProgramThatLeavesFilesHasNoResultOnStandardOutput(t *testing.T) {
+	t.Parallel()
+	o := execNode(t)
+	o.do("bucket create out")
+	o.deployLine("tidy", `if grep -q "  " "$1"; then sed -i "s/  */ /g" "$1"; else cat "$1" >&2; grep -v silent "$1" | tr @ '\0'; fi; true`)
+	for i, tc := range []struct {
+		inputs  []string
+		succeed bool
+		says    string
+		want    map[string]string
+	}{
+		{[]string{"a", "is fine\n", "b", "x   y", "c", "is fine too\n", "d", "silent"}, true, "a: is fine", map[string]string{"b": "x y"}},
+		{[]string{"a", "silent", "b", "silent"}, true, "changed no file for them: 2", map[string]string{}},
+		{[]string{"a", "silent", "b", "found\n"}, true, "2 succeeded", map[string]string{"a": "", "b": "found\n"}},
+		{[]string{"a", "binary@", "b", "x   y", "c", "binary@"}, false, "1 succeeded and 2 failed", map[string]string{"b": "x y"}},
+	} {
+		in, out := folder(t, tc.inputs...), t.TempDir()
+		// One call at a time puts standard output both before and after the files.
+		for _, to := range []string{out, fmt.Sprintf("out:%d/", i)} {
+			o.mapSays(tc.succeed, tc.says, "map tidy %s --out-dir %s -j 1 --resume run%d", in, to, i)
+			o.mapSays(tc.succeed, "", "map tidy %s --out-dir %s --resume run%d", in, to, i)
+		}
+		wantFiles(t, out, tc.want)
+		if listed := o.do("object list out:%d/ -o json", i); strings.Count(listed, `"key"`) != len(tc.want) {
+			t.Errorf("for %q, the bucket has %s", tc.inputs, listed)
+		}
 	}
 }
 

@@ -255,7 +255,7 @@ func testConnectionCommand(g resourceCommands[wire.Connection]) (cmd *cobra.Comm
 	var in payloadFlags
 	cmd = g.namedCommand("test", "Send one event to an HTTP or SMTP server now, without retries", func(ctx context.Context, c *client.Client, app, name string) (err error) {
 		var event wire.ConnectionTest
-		if event.Data, event.ContentType, err = in.read(cmd); err != nil {
+		if event.Data, event.ContentType, err = in.read(cmd, c, app); err != nil {
 			return err
 		}
 		if event.Attributes, err = pairs("--attribute", in.attributes); err != nil {

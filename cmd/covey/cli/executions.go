@@ -26,7 +26,8 @@ A failed execution repeats the steps that made it fail, on the version that a ne
 An open execution keeps its version unless you give --version. If that version's code does not fit the
 steps so far, the command fails, and the execution keeps its version and status.
 
-When you change the code, add new steps only after those that have already run.`
+When you change the code, add new steps only after those that have already run. Covey cannot check that
+for steps without names, so the command asks before it moves an execution that has finished one.`
 
 // command is `covey execution`.
 func (g executionCommands) command() *cobra.Command {
@@ -124,7 +125,11 @@ payloads, and the stacks of errors. The ID of an invocation works with covey log
 			x, err := c.Execution(cmd.Context(), app, args[1], q)
 			if err != nil {
 				return fmt.Errorf("show execution %s: %w", args[1], err)
-			} else if g.json() {
+			}
+			if x.Earlier != "" {
+				defer g.say("for earlier events, add --marker %s", x.Earlier)
+			}
+			if g.json() {
 				return g.printJSON(x)
 			}
 			return errors.Join(g.showSummary(x), g.showTimeline(x))
@@ -168,9 +173,6 @@ func (g executionCommands) showSummary(x *wire.ExecutionDetail) error {
 }
 
 func (g executionCommands) showTimeline(x *wire.ExecutionDetail) error {
-	if x.Earlier != "" {
-		defer g.say("for earlier events, add --marker %s", x.Earlier)
-	}
 	if len(x.Timeline) == 0 {
 		return nil
 	}
@@ -212,6 +214,7 @@ func (g executionCommands) changeCommand(verb, short, more string, change execut
 	case "pause":
 		cmd.Flags().BoolVar(&in.PauseTimeout, "pause-timeout", false, "postpone the execution's timeout by the length of the pause")
 	case "resume":
+		yesFlag(cmd)
 		cmd.Flags().StringVar(&in.Version, "version", "", "version or alias to resume on")
 		cmd.Example += " --version live\n  covey execution resume order --status failed"
 	}
@@ -286,7 +289,7 @@ func (g executionCommands) deleteCommand() *cobra.Command {
 
 func (g executionCommands) callbackCommand() *cobra.Command {
 	var in wire.CallbackAnswer
-	var payload payloadFlags
+	payload := payloadFlags{contentType: "application/json"} // a result is always text
 	cmd := &cobra.Command{
 		Use: "callback {ID | [APP/]FUNCTION NAME}", Short: "Answer a callback that an execution waits for", Args: between(1, 2, "an ID, or FUNCTION and NAME"),
 		Long: `Answer a callback with the result from --data, --file or piped standard input, or make it fail.
@@ -296,18 +299,22 @@ Give the callback's ID, or an execution that waits for exactly one callback.`,
 		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) (err error) {
 			if cmd.Flags().Changed("error") && in.Error == "" {
 				return usagef("--error needs a message")
-			} else if in.Error == "" && !in.Heartbeat {
-				result, _, err := payload.read(cmd)
-				in.Result = string(result)
-				if err != nil {
-					return err
-				}
 			}
 			if in.ID, err = g.callbackID(cmd.Context(), c, args); err != nil {
 				return err
-			} else if ref, err := durable.ParseCallback(in.ID); err != nil {
+			}
+			ref, err := durable.ParseCallback(in.ID)
+			if err != nil {
 				return &usageError{err}
-			} else if err := c.AnswerCallback(cmd.Context(), ref.App, in); err != nil {
+			}
+			if in.Error == "" && !in.Heartbeat {
+				result, _, err := payload.read(cmd, c, ref.App)
+				if err != nil {
+					return err
+				}
+				in.Result = string(result)
+			}
+			if err := c.AnswerCallback(cmd.Context(), ref.App, in); err != nil {
 				return fmt.Errorf("answer the callback: %w", err)
 			}
 			g.say("delivered")

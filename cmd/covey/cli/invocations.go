@@ -72,6 +72,9 @@ func (g invocationCommands) listRecent(ctx context.Context, c *client.Client, q 
 		return fmt.Errorf("list calls of %s: %w", q.App, err)
 	}
 	g.warnOfMissing(found.Missing)
+	if found.Next != "" {
+		g.say("older calls exist; use --limit to see them")
+	}
 	t := newTable("TIME", "FUNCTION", "OUTCOME", "TOOK", "REQUEST ID", "HTTP")
 	for _, r := range found.Items {
 		var request string
@@ -230,7 +233,7 @@ func (g invocationCommands) showInvocation(in *wire.Invocation) error {
 }
 
 func (g invocationCommands) cancelCommand() *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use:     "cancel ID...",
 		Short:   "Cancel asynchronous calls and jobs",
 		Example: `  covey invocation cancel 01JD3Y3K9V6T5R0ZC8M2B1X4QF`,
@@ -245,6 +248,8 @@ func (g invocationCommands) cancelCommand() *cobra.Command {
 			return errors.Join(errs...)
 		}),
 	}
+	yesFlag(cmd)
+	return cmd
 }
 
 func (g invocationCommands) statsCommand() *cobra.Command {
@@ -266,7 +271,7 @@ the app. It covers the last hour by default, and at most the last day.`,
 				return err
 			}
 			if h.Truncated {
-				g.say("warning: some rows are missing; use a longer --step or a later --since")
+				return usagef("there are too many rows, so the numbers would be incomplete; use a longer --step or a later --since")
 			}
 			t := newTable("FROM", "FUNCTION", "CALLS", "ERRORS", "COLD", "P50", "P99")
 			for _, r := range h.Rows {
@@ -317,7 +322,7 @@ func (s *session) listGroups(ctx context.Context, c *client.Client, query wire.H
 		}
 		return !slow
 	})
-	if limit > 0 && len(groups) > limit {
+	if len(groups) > limit {
 		s.say("more groups exist; use --limit to see them")
 		groups = groups[:limit]
 	}

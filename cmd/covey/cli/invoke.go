@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"time"
 
@@ -82,9 +81,6 @@ func (g invocationCommands) invoke(cmd *cobra.Command, in *invokeFlags, target s
 		return err
 	}
 	call := &client.Call{App: app, Function: name, Qualifier: qualifier, RequestID: in.requestID, Key: in.key, Logs: in.logs, Execution: in.execution}
-	if err := in.setPayload(cmd, call); err != nil {
-		return err
-	}
 	call.Attributes, err = pairs("--attribute", in.attributes)
 	if err != nil {
 		return err
@@ -94,6 +90,11 @@ func (g invocationCommands) invoke(cmd *cobra.Command, in *invokeFlags, target s
 		return err
 	}
 	defer c.Close()
+	release, err := in.setPayload(cmd, c, call, in.async)
+	if err != nil {
+		return err
+	}
+	defer release()
 	ctx := cmd.Context()
 	if in.timeout > 0 {
 		var cancel context.CancelFunc
@@ -124,23 +125,6 @@ func (g invocationCommands) invoke(cmd *cobra.Command, in *invokeFlags, target s
 	if in.verbose {
 		return g.showReply(reply, cmp.Or(nodeNames(ctx, c)[reply.Node], reply.Node))
 	}
-	return nil
-}
-
-// streamFileAbove is the size above which a payload is read from its file as it is sent.
-const streamFileAbove = 1 << 20
-
-// setPayload gives a call the payload and its media type.
-func (in *invokeFlags) setPayload(cmd *cobra.Command, call *client.Call) (err error) {
-	info, err := os.Stat(in.file)
-	large := err == nil && info.Mode().IsRegular() && info.Size() > streamFileAbove
-	if !large || in.file == "-" || cmd.Flags().Changed("data") {
-		call.Body, call.ContentType, err = in.read(cmd)
-		return err
-	}
-	call.ContentType = in.fileType()
-	call.Size = info.Size()
-	call.Open = func() (io.ReadCloser, error) { return os.Open(in.file) }
 	return nil
 }
 

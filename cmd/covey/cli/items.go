@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -12,13 +13,11 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 	"github.com/spf13/cobra"
 
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/table/typed"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
-
-// pageItems is the largest page of items that a node returns.
-const pageItems = 1000
 
 // itemCommands manage tables and their items.
 type itemCommands struct{ *session }
@@ -70,62 +69,43 @@ func tableList(sources []wire.Source) *table {
 	return t
 }
 
+// list prints a table's items. Of a typed table it holds one page at a time, and prints one item on each line.
 func (g itemCommands) list(cmd *cobra.Command, c *client.Client, e entry) error {
 	all := []wire.Item{}
 	t := newTable("KEY", "REVISION", "MODIFIED", "VALUE")
-	for after, more := "", true; more; {
-		page, err := c.Items(cmd.Context(), e.app, e.source, e.key, after, pageItems)
+	typed := false
+	opening := "["
+	out := bufio.NewWriter(g.env.Stdout) // it keeps its first error for Flush
+	for page, err := range client.Pages(client.All, func(after string, size int) (*wire.Items, error) {
+		return persist(cmd.Context(), func(ctx context.Context) (*wire.Items, error) {
+			return c.ItemPage(ctx, e.app, e.source, e.key, after, size)
+		})
+	}) {
 		if err != nil {
 			return err
 		}
-		if page.Typed {
-			return g.listTyped(cmd.Context(), c, e, page)
-		}
+		typed = page.Typed
 		for _, item := range page.Items {
-			after = item.Key
-			t.row(item.Key, item.Revision, item.Modified, shortValue(&item))
-		}
-		all = append(all, page.Items...)
-		more = page.More
-	}
-	return g.printTable(t, all)
-}
-
-// listTyped prints a typed table from its first page on, with one item on each line. It holds one page
-// at a time, so it writes the array for JSON output by hand.
-func (g itemCommands) listTyped(ctx context.Context, c *client.Client, e entry, page *wire.Items) error {
-	out := bufio.NewWriter(g.env.Stdout) // it keeps its first error for Flush
-	if g.json() {
-		fmt.Fprint(out, "[")
-	}
-	after := ""
-	separator := ""
-	for {
-		for _, item := range page.Items {
-			if g.json() {
-				fmt.Fprintf(out, "%s\n  %s", separator, item.Text)
-			} else {
+			switch {
+			case !typed:
+				t.row(item.Key, item.Revision, item.Modified, shortValue(&item))
+				all = append(all, item)
+			case g.json():
+				fmt.Fprintf(out, "%s\n  %s", opening, item.Text)
+				opening = ","
+			default:
 				fmt.Fprintln(out, item.Text)
 			}
-			after = item.Key
-			separator = ","
 		}
-		if !page.More {
-			break
-		}
-		err := out.Flush()
-		if err != nil {
-			return err
-		}
-		page, err = persist(ctx, func(ctx context.Context) (*wire.Items, error) {
-			return c.Items(ctx, e.app, e.source, "", after, pageItems)
-		})
-		if err != nil {
+		if err := out.Flush(); err != nil {
 			return err
 		}
 	}
+	if !typed {
+		return g.printTable(t, all)
+	}
 	if g.json() {
-		fmt.Fprint(out, "\n]\n")
+		fmt.Fprint(out, strings.TrimPrefix(opening, ","), "\n]\n")
 	}
 	return out.Flush()
 }
@@ -190,6 +170,8 @@ func writeFlags(cmd *cobra.Command, w *client.ItemWrite) {
 	}
 }
 
+const maxItemValue = events.MaxInlineBody
+
 func (g itemCommands) putCommand() *cobra.Command {
 	var w client.ItemWrite
 	cmd := &cobra.Command{
@@ -201,13 +183,15 @@ func (g itemCommands) putCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			var value []byte
+			var value bytes.Buffer
 			if len(args) > 1 {
-				value = []byte(args[1])
-			} else if value, err = io.ReadAll(g.env.Stdin); err != nil {
+				value.WriteString(args[1])
+			} else if _, err := value.ReadFrom(io.LimitReader(g.env.Stdin, maxItemValue+1)); err != nil {
 				return fmt.Errorf("read the value: %w", err)
+			} else if value.Len() > maxItemValue {
+				return usagef("the value is larger than the %s that an item may have; put the data in a bucket", size(maxItemValue))
 			}
-			revision, err := c.PutItem(cmd.Context(), e.app, e.source, e.key, value, w)
+			revision, err := c.PutItem(cmd.Context(), e.app, e.source, e.key, value.Bytes(), w)
 			if err != nil {
 				return fmt.Errorf("put %s: %w", args[0], err)
 			}

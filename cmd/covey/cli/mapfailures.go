@@ -23,7 +23,9 @@ const (
 type mapFailures struct {
 	say func(format string, args ...any)
 	// log returns the last lines that a call has written.
-	log       func(*wire.Invocation) []string
+	log func(*wire.Invocation) []string
+	// label names an input.
+	label     func(name string, number uint32) string
 	hasLogged bool
 	kinds     []*errorKind
 	// retried holds the errors that were shown for inputs that get another try.
@@ -39,16 +41,8 @@ type errorKind struct {
 	named   []string
 }
 
-// inputLabel names an input by its line, or else by its file or object.
-func inputLabel(name string, line uint32) string {
-	if line > 0 {
-		return fmt.Sprint("line ", line)
-	}
-	return cell(name)
-}
-
 func (f *mapFailures) add(r client.MapResult, final bool) {
-	input := inputLabel(r.Name, r.Number)
+	input := f.label(r.Name, r.Number)
 	text := cell(strings.TrimSpace(r.Err.Error()))
 	at := slices.IndexFunc(f.kinds, func(k *errorKind) bool { return k.text == text })
 	switch {

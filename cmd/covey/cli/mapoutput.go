@@ -38,6 +38,8 @@ type mapOutput struct {
 	names    map[string]string // of nodes, by ID
 	// listNodes returns the names of the present nodes.
 	listNodes func() map[string]string
+	// locate is [maprun.Run.Locate].
+	locate func(name string, number uint32) (file string, line uint32)
 	// waitsFor is that of the last progress.
 	waitsFor string
 	// slow is the last input that was named as a straggler.
@@ -49,8 +51,8 @@ type mapOutput struct {
 	interactive bool
 }
 
-// mapLine is what `covey map -o json` prints for an input. A success has one of Result, Text, Base64, Output and Outputs.
-// An input gets a second line if it loses its result to a collision.
+// mapLine is what `covey map -o json` prints for an input. A success has at most one of Result, Text, Base64, Output and Outputs.
+// An input gets a second line if it loses its result.
 type mapLine struct {
 	Line    uint32          `json:"line,omitempty"`
 	File    string          `json:"file,omitempty"`
@@ -94,10 +96,11 @@ func newMapOutput(p *printer, opts *client.MapOptions) *mapOutput {
 }
 
 // begin must precede the first result.
-func (o *mapOutput) begin(ctx context.Context, c *client.Client) {
+func (o *mapOutput) begin(ctx context.Context, c *client.Client, run *maprun.Run) {
+	o.locate = run.Locate
 	o.listNodes = func() map[string]string { return nodeNames(ctx, c) }
 	o.names = o.listNodes()
-	o.failures = mapFailures{say: o.note, log: func(call *wire.Invocation) []string { return lastLogLines(ctx, c, call, o.opts.Version) }}
+	o.failures = mapFailures{say: o.note, label: o.label, log: func(call *wire.Invocation) []string { return lastLogLines(ctx, c, call, o.opts.Version) }}
 	o.began = time.Now()
 }
 
@@ -109,6 +112,9 @@ func (o *mapOutput) note(format string, args ...any) {
 
 // result prints an input's outcome.
 func (o *mapOutput) result(r client.MapResult, report maprun.Report) error {
+	if err := o.correct(report.Corrections); err != nil {
+		return err
+	}
 	if len(report.Rejected) > 0 {
 		return o.reject(report)
 	}
@@ -121,6 +127,26 @@ func (o *mapOutput) result(r client.MapResult, report maprun.Report) error {
 		defer o.stdout.Flush() // the next write returns its error
 	}
 	return o.print(line, report.Response)
+}
+
+// correct prints the inputs that have lost the results which they were reported with.
+func (o *mapOutput) correct(corrections []maprun.Correction) error {
+	for _, c := range corrections {
+		line := mapLine{Line: c.Number, File: c.Name, Status: wire.InvocationSucceeded, Outcome: maprun.Outcome{Version: o.opts.Version}}
+		if c.Err != nil {
+			o.failures.add(client.MapResult{Name: c.Name, Number: c.Number, Err: c.Err}, true)
+			line.Status = wire.InvocationFailed
+			line.Error = c.Err.Error()
+		}
+		if err := o.print(line, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (o *mapOutput) label(name string, number uint32) string {
+	return cell(maprun.Label(o.locate(name, number)))
 }
 
 // reject prints the inputs whose results the run cannot keep. Only the last belongs to the report's call.
@@ -158,6 +184,7 @@ func (o *mapOutput) outcomeOf(r client.MapResult) maprun.Outcome {
 
 // print writes an input's line or its response, which may be nil.
 func (o *mapOutput) print(line mapLine, response *io.SectionReader) error {
+	line.File, line.Line = o.locate(line.File, line.Line)
 	if response != nil && response.Size() > maxParsedResult {
 		return o.printLarge(line, response)
 	}
@@ -242,7 +269,7 @@ func isBinary(contentType string, part []byte) bool {
 // printResponse ends text with one newline. It puts JSON on one line, so that lines and inputs correspond. It adds
 // nothing to binary data, nor to the empty result of a file, such as one in which grep has found nothing.
 func (o *mapOutput) printResponse(line mapLine, body []byte) error {
-	if isBinary(line.ContentType, body) || len(body) == 0 && line.File != "" {
+	if isBinary(line.ContentType, body) || len(body) == 0 && line.Line == 0 {
 		_, err := o.stdout.Write(body)
 		return err
 	}
@@ -261,8 +288,8 @@ func (o *mapOutput) progress(p client.MapProgress) {
 		o.note("waiting for %s", cell(p.WaitsFor))
 	}
 	o.waitsFor = p.WaitsFor
-	if s := p.Slow; s != nil && inputLabel(s.Name, s.Number) != o.slow {
-		o.slow = inputLabel(s.Name, s.Number)
+	if s := p.Slow; s != nil && o.label(s.Name, s.Number) != o.slow {
+		o.slow = o.label(s.Name, s.Number)
 		o.note("%s is slow: it has run for %s, and the finished calls took %s on average", o.slow, s.Running.Round(time.Second), estimate(wire.Duration(s.Usual)))
 	}
 	o.meter.update("%s", progressLine(p, o.opts.Total(), time.Since(o.began)))
@@ -285,7 +312,11 @@ func progressLine(p client.MapProgress, total int, elapsed time.Duration) string
 	case p.WaitsFor != "":
 		parts = append(parts, "waiting for "+cell(p.WaitsFor))
 	case p.Slow != nil:
-		parts = append(parts, fmt.Sprint("slow: ", inputLabel(filepath.Base(p.Slow.Name), p.Slow.Number), " ", p.Slow.Running.Round(time.Second)))
+		slow := filepath.Base(p.Slow.Name)
+		if p.Slow.Number > 0 {
+			slow = maprun.Label("", p.Slow.Number)
+		}
+		parts = append(parts, fmt.Sprint("slow: ", cell(slow), " ", p.Slow.Running.Round(time.Second)))
 	case rate > 0 && total > done:
 		left := time.Duration(float64(total-done)/rate+1) * time.Second
 		parts = append(parts, rateText(rate), left.String()+" left")

@@ -416,7 +416,7 @@ func jobsOn(ctx context.Context, c *client.Client, node string) (jobs []wire.Inv
 		return nil, err
 	}
 	for _, app := range apps {
-		found, err := c.Invocations(ctx, wire.InvocationQuery{App: app.Name, Jobs: true, Running: true, Limit: 1000})
+		found, err := c.Invocations(ctx, wire.InvocationQuery{App: app.Name, Jobs: true, Running: true, Limit: client.All})
 		if err != nil {
 			return nil, err
 		}

@@ -48,8 +48,9 @@ func (g objectCommands) listCommand() *cobra.Command {
 	cmd.RunE = g.eachEntry(g.parseEntry, func(cmd *cobra.Command, c *client.Client, e entry) error {
 		objects := []client.ObjectInfo{}
 		t := newTable("KEY", "SIZE", "MODIFIED")
-		for next, more := "", true; more; more = next != "" {
-			page, err := c.Objects(cmd.Context(), e.app, e.source, e.key, next, recursive)
+		for page, err := range client.Pages(client.All, func(next string, _ int) (*client.ObjectPage, error) {
+			return c.Objects(cmd.Context(), e.app, e.source, e.key, next, recursive)
+		}) {
 			if err != nil {
 				return err
 			}
@@ -60,7 +61,6 @@ func (g objectCommands) listCommand() *cobra.Command {
 				t.row(info.Key, size(info.Bytes), info.Modified)
 			}
 			objects = append(objects, page.Objects...)
-			next = page.Next
 		}
 		return g.printTable(t, objects)
 	})
@@ -111,7 +111,9 @@ func (g objectCommands) put(cmd *cobra.Command, c *client.Client, file, object s
 		if err != nil {
 			return fmt.Errorf("copy into bucket: %w", err)
 		}
-		length = info.Size()
+		if info.Mode().IsRegular() { // a pipe, such as <(command), has no size
+			length = info.Size()
+		}
 		open = func() (io.ReadCloser, error) { return os.Open(file) }
 	}
 	if err := c.PutObject(cmd.Context(), to.app, to.source, to.key, mime.TypeByExtension(path.Ext(to.key)), open, length); err != nil {

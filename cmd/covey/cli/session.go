@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -135,7 +136,16 @@ func (s *session) connect(cmd *cobra.Command) (*client.Client, error) {
 	cfg := client.DefaultConfig()
 	cfg.TLS = secure
 	cfg.Warn = func(text string) { s.say("warning: %s", text) }
-	cfg.Confirm = func(risk string) error { return s.ask(cmd, risk) }
+	var asking sync.Mutex
+	answers := map[string]error{} // a command that changes many things at once asks each question only once
+	cfg.Confirm = func(risk string) error {
+		asking.Lock()
+		defer asking.Unlock()
+		if _, asked := answers[risk]; !asked {
+			answers[risk] = s.ask(cmd, risk)
+		}
+		return answers[risk]
+	}
 	return to.connect(cfg)
 }
 

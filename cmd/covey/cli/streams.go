@@ -76,7 +76,7 @@ standard input. When the command succeeds, a majority of the voters has stored i
 }
 
 func (g sourceCommands) publish(cmd *cobra.Command, c *client.Client, p *publishFlags, to origin) error {
-	body, contentType, err := p.read(cmd)
+	body, contentType, err := p.read(cmd, c, to.app)
 	if err != nil {
 		return err
 	}
@@ -132,13 +132,14 @@ func (g sourceCommands) readCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if follow {
-				query.Wait = followWait
-			}
 			p := &recordPrinter{printer: &g.printer}
+			read := p.read
+			if follow {
+				read = p.follow
+			}
 			all, ctx := errgroup.WithContext(cmd.Context())
 			for _, s := range sources {
-				all.Go(func() error { return p.read(ctx, c, s, query) })
+				all.Go(func() error { return read(ctx, c, s, query) })
 			}
 			return all.Wait()
 		}),
@@ -185,17 +186,64 @@ func (p *recordPrinter) print(from origin, records []wire.StreamRecord) error {
 	return nil
 }
 
-// read prints one page of records or, if the query waits, all that arrive until ctx is done.
+// read prints up to query.Max records, and says so if more follow. It fails if some have expired, after printing the others.
 func (p *recordPrinter) read(ctx context.Context, c *client.Client, from origin, query client.ReadQuery) error {
-	for follows := query.Wait > 0; ; {
+	var last *wire.StreamRecords
+	var gap error
+	for page, err := range c.ReadPages(ctx, from.app, from.kind, from.name, query) {
+		if err != nil {
+			return fmt.Errorf("read %s %s: %w", from.kind, from.name, err)
+		}
+		if err := p.print(from, page.Items); err != nil {
+			return err
+		}
+		if gap == nil {
+			gap = checkGap(from, query, page)
+		}
+		query = client.ReadQuery{From: page.Next}
+		last = page
+	}
+	if len(last.Items) == 0 {
+		return gap
+	}
+	rest, err := c.Read(ctx, from.app, from.kind, from.name, client.ReadQuery{From: last.Next, Max: 1})
+	if err != nil {
+		return fmt.Errorf("read %s %s: %w", from.kind, from.name, err)
+	}
+	if len(rest.Items) > 0 {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.say("%s/%s has more events; go on with --position %d, or read all with --limit 0", from.kind, from.name, last.Next)
+	}
+	return gap
+}
+
+// checkGap fails if a page begins after the position that the query asks for. The node's warning has the details.
+func checkGap(from origin, query client.ReadQuery, page *wire.StreamRecords) error {
+	start := page.Next
+	if len(page.Items) > 0 {
+		start = page.Items[0].Position
+	}
+	if query.From == 0 || !query.Since.IsZero() || start <= query.From {
+		return nil
+	}
+	return fmt.Errorf("the events of %s/%s before position %d are gone, so the output is incomplete", from.kind, from.name, start)
+}
+
+// follow prints all records that arrive until ctx is done, or until it has missed some.
+func (p *recordPrinter) follow(ctx context.Context, c *client.Client, from origin, query client.ReadQuery) error {
+	for query.Wait = followWait; ; {
 		page, err := c.Read(ctx, from.app, from.kind, from.name, query)
-		if follows && ctx.Err() != nil {
+		if ctx.Err() != nil {
 			return nil
 		} else if err != nil {
 			return fmt.Errorf("read %s %s: %w", from.kind, from.name, err)
 		}
-		if err := p.print(from, page.Items); err != nil || !follows {
+		if err := p.print(from, page.Items); err != nil {
 			return err
+		}
+		if err := checkGap(from, query, page); err != nil {
+			return fmt.Errorf("%w; go on with --position %d", err, page.Next)
 		}
 		// Resume by position once there is one, since it is more precise than a time.
 		if page.Next > 0 {

@@ -123,10 +123,11 @@ func (g itemCommands) export(ctx context.Context, c *client.Client, w io.Writer,
 	progress := g.meter()
 	defer progress.clear()
 	var lines []byte
-	for after := ""; ; {
-		page, err := persist(ctx, func(ctx context.Context) (*wire.ExportPage, error) {
+	for page, err := range client.Pages(client.All, func(after string, _ int) (*wire.ExportPage, error) {
+		return persist(ctx, func(ctx context.Context) (*wire.ExportPage, error) {
 			return c.ExportItems(ctx, sum.App, sum.Table, after)
 		})
+	}) {
 		if err != nil {
 			return err
 		}
@@ -139,14 +140,11 @@ func (g itemCommands) export(ctx context.Context, c *client.Client, w io.Writer,
 		}
 		sum.Items += uint64(len(page.Items))
 		sum.Bytes += uint64(len(lines))
-		if page.Next == "" {
-			return nil
-		}
-		after = page.Next
-		if !terminal(w) {
+		if page.Next != "" && !terminal(w) {
 			progress.update("exported %s", sum.amount())
 		}
 	}
+	return nil
 }
 
 // persist sends an idempotent request, and repeats it while the cluster is overloaded or has no leader.

@@ -9,6 +9,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 	"unicode/utf8"
 
@@ -33,14 +34,17 @@ type Prefix struct{ App, Bucket, Key string }
 // eachObject visits the objects below a prefix in the order of their keys, until visit returns false.
 // It skips the empty objects with which some programs mark a folder.
 func eachObject(ctx context.Context, c *client.Client, prefix Prefix, visit func(client.ObjectInfo) bool) error {
-	answered := time.Now()
-	for next := ""; ; {
-		page, err := c.Objects(ctx, prefix.App, prefix.Bucket, prefix.Key, next, true)
-		outage := errors.Is(err, client.ErrUnavailable) || errors.As(err, new(*client.UnknownOutcomeError))
-		mayWait := next != "" && time.Since(answered) < listPatience
-		if outage && mayWait && backoff.Sleep(ctx, time.Second) {
-			continue
+	fetch := func(next string, _ int) (*client.ObjectPage, error) {
+		for asked := time.Now(); ; {
+			page, err := c.Objects(ctx, prefix.App, prefix.Bucket, prefix.Key, next, true)
+			outage := errors.Is(err, client.ErrUnavailable) || errors.As(err, new(*client.UnknownOutcomeError))
+			mayWait := next != "" && time.Since(asked) < listPatience
+			if !outage || !mayWait || !backoff.Sleep(ctx, time.Second) {
+				return page, err
+			}
 		}
+	}
+	for page, err := range client.Pages(client.All, fetch) {
 		if errors.Is(err, client.ErrNotFound) {
 			return project.Inputf("the app %s has no bucket %s; if you mean a path on this computer, begin it with ./", prefix.App, prefix.Bucket)
 		}
@@ -53,12 +57,8 @@ func eachObject(ctx context.Context, c *client.Client, prefix Prefix, visit func
 				return nil
 			}
 		}
-		if page.Next == "" {
-			return nil
-		}
-		next = page.Next
-		answered = time.Now()
 	}
+	return nil
 }
 
 // outBucket is an --out-dir in a bucket. The cluster writes the results there, except for those that the function names.
@@ -121,6 +121,19 @@ func (b *outBucket) saveFiles(ctx context.Context, files []file) error {
 		})
 	}
 	return uploads.Wait()
+}
+
+func (b *outBucket) head(ctx context.Context, name string, limit int64) ([]byte, error) {
+	r, w := io.Pipe()
+	var download sync.WaitGroup
+	defer download.Wait()
+	defer r.Close() // it ends a longer download
+	download.Go(func() { w.CloseWithError(b.client.GetObject(ctx, b.prefix.App, b.prefix.Bucket, b.prefix.Key+name, w)) })
+	text, err := io.ReadAll(io.LimitReader(r, limit))
+	if errors.Is(err, client.ErrNotFound) {
+		return nil, nil
+	}
+	return text, err
 }
 
 func (b *outBucket) remove(ctx context.Context, name string) error {

@@ -90,8 +90,16 @@ func (m *Run) keepSaved(input string, saved *record, list *io.SectionReader) boo
 	if !ok || len(m.claims.rivalsLocked(input, namesOf(files))) > 0 {
 		return false
 	}
-	if slices.ContainsFunc(files, func(f file) bool { return !m.to.holds(f.name, f.sum) }) {
+	if !saved.Files && m.stdout.isLog { // the run was killed while it withdrew such results
 		return false
+	}
+	// Finish removes empty results, and writes them again if the run turns out to need them.
+	absent := saved.Empty && m.stdout.applies && !m.to.holds(input, "")
+	if !absent && slices.ContainsFunc(files, func(f file) bool { return !m.to.holds(f.name, f.sum) }) {
+		return false
+	}
+	if !saved.Files {
+		m.noteStdoutLocked(stdoutResult{input: input, key: saved.Key, empty: saved.Empty, absent: absent, outdated: saved.Version != m.opts.Version})
 	}
 	m.claims.takeLocked(&owner{input: input, names: namesOf(files)})
 	return true
@@ -148,11 +156,18 @@ func (m *Run) claimNames(ctx context.Context, r client.MapResult, names []string
 }
 
 func (m *Run) collision(name, other string) error {
-	path, number := m.source.inputOf(other)
-	if path == "" {
-		path = fmt.Sprint("line ", number)
+	return fmt.Errorf("%s also writes %q, so neither has a result; make each result's name from its input's", Label(m.source.locate(m.source.inputOf(other))), name)
+}
+
+// Label names an input in a message, given the results of [Run.Locate].
+func Label(file string, line uint32) string {
+	switch {
+	case line == 0:
+		return file
+	case file == "":
+		return fmt.Sprint("line ", line)
 	}
-	return fmt.Errorf("%s also writes %q, so neither has a result; make each result's name from its input's", path, name)
+	return fmt.Sprintf("line %d of %s", line, file)
 }
 
 // removeEarlier removes the files that an input had in an earlier part of the run, unless another input has them now.

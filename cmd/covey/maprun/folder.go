@@ -235,6 +235,17 @@ func (f *outFolder) rename(complete, name string) error {
 	return nil
 }
 
+func (f *outFolder) head(_ context.Context, name string, limit int64) ([]byte, error) {
+	file, err := os.Open(f.locate(name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	return io.ReadAll(io.LimitReader(file, limit))
+}
+
 // remove also removes the folders that it leaves empty, because another result may need such a name.
 func (f *outFolder) remove(_ context.Context, name string) error {
 	if info, err := os.Lstat(f.locate(name)); err != nil || info.IsDir() || !f.claim(name) {

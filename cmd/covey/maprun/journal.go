@@ -67,6 +67,8 @@ type record struct {
 	Sum string `json:"sum,omitempty"`
 	// Files means that a list of named files follows the record, and that Sum is that of the list; see encodeFiles.
 	Files bool `json:"files,omitempty"`
+	// Empty means that the result has the name of its input, and no bytes.
+	Empty bool `json:"empty,omitempty"`
 	// Bytes is the size of what follows the record: that list, or the result if the run has no --out-dir.
 	Bytes int64 `json:"bytes,omitempty"`
 }
@@ -82,6 +84,8 @@ type journal struct {
 	// index has the records that the journal had when it was opened, by hash and then newest first.
 	index       []journalEntry
 	hasFailures bool
+	// hasFiles means that some input has had named files.
+	hasFiles bool
 
 	mu   sync.Mutex
 	out  *bufio.Writer
@@ -139,6 +143,7 @@ func (j *journal) read() error {
 		if r.Key != nil {
 			j.index = append(j.index, journalEntry{shortHash(r.Key), j.size})
 			j.hasFailures = j.hasFailures || r.Error != ""
+			j.hasFiles = j.hasFiles || r.Files
 		}
 		j.size += int64(length) + r.Bytes
 	}
@@ -153,6 +158,7 @@ func (j *journal) forget() {
 	j.origin = nil
 	j.index = nil
 	j.hasFailures = false
+	j.hasFiles = false
 	j.size = 0
 }
 

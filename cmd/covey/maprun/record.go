@@ -24,6 +24,8 @@ type Report struct {
 	// Rejected is empty unless the input's result cannot be kept. The input is then the last one. Those before it have
 	// been reported as successes, and have now lost their results.
 	Rejected []Rejection
+	// Corrections concern earlier inputs, and precede all else.
+	Corrections []Correction
 }
 
 // Record saves an input's outcome, or loads it if an earlier part of the run has saved it. It then calls show,
@@ -63,6 +65,11 @@ func (m *Run) Record(ctx context.Context, r client.MapResult, outcome Outcome, s
 		report.Response = nil
 	}
 	m.rejected += len(report.Rejected)
+	for _, c := range report.Corrections {
+		if c.Err != nil {
+			m.rejected++
+		}
+	}
 	return show(report)
 }
 
@@ -77,6 +84,13 @@ func (m *Run) Correct(p client.MapProgress) client.MapProgress {
 func (m *Run) saveResult(ctx context.Context, r client.MapResult, report *Report) (err error) {
 	input := m.source.resultName(r.Name, r.Number)
 	named := hasFiles(r) || r.Call.Name != "" && m.source.Batch == 0
+	if hasFiles(r) {
+		if report.Corrections, err = m.chooseFiles(ctx); err != nil {
+			return err
+		}
+	} else if m.stdoutIsLog() {
+		return m.saveNoResult(ctx, r, report)
+	}
 	files := []file{{name: input}}
 	if named {
 		if files, err = filesOf(r, report.Response); err != nil {
@@ -95,9 +109,10 @@ func (m *Run) saveResult(ctx context.Context, r client.MapResult, report *Report
 		return m.saveFiles(ctx, input, files, saved)
 	}
 	report.Output = m.to.locate(input)
-	if r.Call.Bytes == 0 && m.firstEmpty == "" {
-		m.firstEmpty = report.Output
-	}
+	saved.Empty = r.Call.Bytes == 0
+	m.claims.mu.Lock()
+	m.noteStdoutLocked(stdoutResult{input: input, key: saved.Key, empty: saved.Empty})
+	m.claims.mu.Unlock()
 	if saved.Sum, err = m.to.save(input, r); err != nil || m.journal == nil {
 		return err
 	}

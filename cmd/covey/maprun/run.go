@@ -28,6 +28,8 @@ type destination interface {
 	save(name string, r client.MapResult) (sum string, _ error)
 	// saveFiles stores named files, and sets their sums. Each appears whole or not at all.
 	saveFiles(ctx context.Context, files []file) error
+	// head returns the first bytes of a result, or none if the user has removed it.
+	head(ctx context.Context, name string, limit int64) ([]byte, error)
 	// remove deletes a result if there is one.
 	remove(ctx context.Context, name string) error
 	// each visits the names of all results.
@@ -39,11 +41,11 @@ type destination interface {
 // Config says where a run's inputs are, and where its results go.
 type Config struct {
 	// The inputs are Objects if that is set, or else the files at and below Paths. They are the lines of Stdin if
-	// there is no path or only "-", and those of a single path that ends in .jsonl or .ndjson.
+	// there is no path or only "-", and those of the paths if all end in .jsonl or .ndjson.
 	Objects *Prefix
 	Paths   []string
 	Stdin   io.Reader
-	// Lines means that each line of Stdin, or of the single path, is an input of plain text.
+	// Lines means that each line of Stdin, or of the paths, is an input of plain text.
 	Lines bool
 	// ContentType is that of every input, or "" to go by each one's name.
 	ContentType string
@@ -61,7 +63,7 @@ type Config struct {
 }
 
 // Run is one command's part of a map. Call Begin, give Inputs to [client.Client.Map], pass each result to Record,
-// and then call CheckLeftovers and Close. Only Total is safe for concurrent use.
+// and then call Finish, CheckLeftovers and Close. Only Total and Locate are safe for concurrent use.
 type Run struct {
 	source *source
 	opts   *client.MapOptions
@@ -73,8 +75,7 @@ type Run struct {
 	claims  claims
 	// rejected counts the inputs that the run has failed after their calls had succeeded.
 	rejected int
-	// firstEmpty is the first empty result that has its input's name.
-	firstEmpty string
+	stdout   stdoutChoice
 	// full is set once the journal takes no more printed results.
 	full bool
 }
@@ -88,9 +89,8 @@ func Open(cfg Config) (*Run, error) {
 	return &Run{source: source}, nil
 }
 
-// Close closes the inputs, and unlocks the journal.
+// Close unlocks the journal.
 func (m *Run) Close() {
-	m.source.close()
 	if m.journal != nil {
 		m.journal.close()
 	}
@@ -125,6 +125,8 @@ func (m *Run) Begin(ctx context.Context, c *client.Client, opts *client.MapOptio
 		return project.Inputf("it is a durable function, which covey map cannot call; start its executions with covey invoke --async")
 	}
 	m.source.maxPayload = v.MaxPayload
+	m.stdout.applies = v.Program && m.to != nil && m.source.Batch == 0
+	m.stdout.isLog = m.stdout.applies && m.earlier != nil && m.journal.hasFiles
 	return m.claim(v)
 }
 
@@ -143,6 +145,11 @@ func (m *Run) InputErr() error { return m.source.err }
 
 // Total returns the number of inputs, or 0 while that is unknown.
 func (m *Run) Total() int { return int(m.source.total.Load()) }
+
+// Locate returns what the user calls an input. For a line of one of several files, that is the file and its line there.
+func (m *Run) Locate(name string, number uint32) (file string, line uint32) {
+	return m.source.locate(name, number)
+}
 
 // openStore opens the journal and the destination.
 func (m *Run) openStore(ctx context.Context, c *client.Client, cluster string) (err error) {
@@ -279,6 +286,9 @@ func (m *Run) prepare(in *client.MapInput) {
 		if in.Err != nil && m.hadFiles(name) { // its own name may be that of their folder
 			in.Err = unread
 		}
+		if m.stdoutIsLog() {
+			in.Output = nil // the cluster would store the log as an object
+		}
 	}
 	if m.earlier == nil {
 		return
@@ -341,11 +351,7 @@ func (m *Run) sync() error {
 }
 
 // CheckLeftovers fails if, after a complete run, the destination has results that belong to none of its inputs.
-// It also warns of empty results, which a program causes that works in place and leaves an input unchanged.
 func (m *Run) CheckLeftovers(ctx context.Context) error {
-	if m.firstEmpty != "" {
-		m.source.Say("warning: for some inputs the function has neither written a file nor printed anything, so their results are empty, such as %s", m.firstEmpty)
-	}
 	if m.to == nil || m.earlier == nil {
 		return nil
 	}

@@ -1,8 +1,6 @@
 package maprun
 
 import (
-	"bufio"
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/sha256"
@@ -17,29 +15,23 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
-	"unicode/utf8"
 
 	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/internal/textfile"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/project"
 )
 
-// maxLine is the longest line or pipe that `covey map` reads, since it holds those in memory. A file may have any size.
-const maxLine = 64 << 20
-
-var errLineTooLong = fmt.Errorf("it is larger than %s; make it a file of its own", setting.Rounded(maxLine))
-
 // source reads the inputs of `covey map`: lines, the files at and below paths, or the objects below a prefix.
 type source struct {
 	*Config
-	lines  io.Reader
+	lines  *lineFiles
 	paths  []string
 	client *client.Client
 	// root is the deepest folder that holds all paths, or BUCKET: and the prefix up to its last slash.
-	root  string
-	close func()
+	root string
 	// maxPayload is that of the run's version; see [wire.ResolvedVersion].
 	maxPayload int64
 
@@ -49,34 +41,45 @@ type source struct {
 	err error
 }
 
-// openSource checks the paths of the inputs.
+// openSource checks the paths of the inputs, and counts lines that do not come from a pipe.
 func openSource(cfg *Config) (_ *source, err error) {
-	s := &source{Config: cfg, close: func() {}}
+	s := &source{Config: cfg}
 	paths := cfg.Paths
+	lineFile := slices.IndexFunc(paths, isJSONLines)
+	otherFile := slices.IndexFunc(paths, func(path string) bool { return !isJSONLines(path) })
 	switch {
-	case cfg.Lines && (s.Objects != nil || len(paths) > 1):
-		return nil, project.Inputf("--lines reads standard input or one file on this computer")
+	case cfg.Lines && s.Objects != nil:
+		return nil, project.Inputf("--lines reads standard input or files on this computer")
 	case s.Objects != nil:
 		s.root = s.Objects.Bucket + ":" + s.Objects.Key[:strings.LastIndexByte(s.Objects.Key, '/')+1]
 	case len(paths) == 0, len(paths) == 1 && paths[0] == "-":
-		s.lines = cfg.Stdin
-	case len(paths) == 1 && (cfg.Lines || slices.Contains([]string{".jsonl", ".ndjson"}, filepath.Ext(paths[0]))):
-		file, err := os.Open(paths[0])
-		if err != nil {
-			return nil, project.Inputf("read inputs: %w", err)
-		}
-		s.lines = file
-		s.close = func() { _ = file.Close() }
+		s.lines = &lineFiles{paths: []string{"-"}, stdin: cfg.Stdin}
+	case cfg.Lines, otherFile < 0:
+		s.lines = &lineFiles{paths: paths, stdin: cfg.Stdin}
+	case lineFile >= 0:
+		return nil, project.Inputf("each line of %s is an input, but %s is a file or a folder; map them separately, or name their folder to make each file one input",
+			paths[lineFile], paths[otherFile])
 	default:
 		s.paths = paths
 		if s.root, err = commonFolder(paths); err != nil {
 			return nil, project.Inputf("read inputs: %w", err)
 		}
 	}
-	if cfg.Lines {
+	if s.lines != nil {
+		total, err := s.lines.count()
+		if err != nil {
+			return nil, err
+		}
+		s.total.Store(total)
+	}
+	switch {
+	case cfg.Lines:
 		cfg.ContentType = cmp.Or(cfg.ContentType, "text/plain")
-	} else if len(s.paths) == 1 && slices.Contains([]string{".txt", ".list", ".lst"}, filepath.Ext(s.paths[0])) {
+	case len(s.paths) != 1:
+	case hasExtension(s.paths[0], ".txt", ".list", ".lst", ".csv", ".tsv"):
 		cfg.Say("note: %s is one input; to make each of its lines an input, add --lines", s.paths[0])
+	case hasExtension(s.paths[0], ".json"):
+		cfg.Say("note: %s is one input; to make each element of an array an input, pipe it through jq -c '.[]'", s.paths[0])
 	}
 	if cfg.Batch > 0 && (cfg.Objects != nil || cfg.OutPrefix != nil) {
 		return nil, project.Inputf("--batch joins inputs and divides results on this computer, so neither can be in a bucket")
@@ -84,12 +87,9 @@ func openSource(cfg *Config) (_ *source, err error) {
 	return s, nil
 }
 
-// count finds the number of inputs, unless they come from a pipe.
+// count finds the number of files or objects.
 func (s *source) count(ctx context.Context, c *client.Client) error {
 	s.client = c
-	if file, ok := s.lines.(*os.File); ok {
-		s.total.Store(countLines(file))
-	}
 	s.eachFile(func(string, error) bool { s.total.Add(1); return true })
 	if s.Objects == nil {
 		return nil
@@ -137,6 +137,14 @@ func (s *source) inputOf(result string) (name string, number uint32) {
 	return "", uint32(n)
 }
 
+// locate implements [Run.Locate].
+func (s *source) locate(name string, number uint32) (file string, line uint32) {
+	if s.lines == nil {
+		return name, number
+	}
+	return s.lines.locate(number)
+}
+
 // nameInput sets the name that the function gets, which must be UTF-8.
 func (s *source) nameInput(in *client.MapInput) {
 	in.InputName = frame.EscapeName(s.resultName(in.Name, in.Number))
@@ -168,20 +176,6 @@ func commonFolder(paths []string) (common string, _ error) {
 	return common, nil
 }
 
-// countLines returns the inputs in the rest of a regular file without consuming them, or else 0.
-func countLines(file *os.File) (n int64) {
-	info, err := file.Stat()
-	if err != nil || !info.Mode().IsRegular() {
-		return 0
-	}
-	offset, err := file.Seek(0, io.SeekCurrent)
-	if err != nil {
-		return 0
-	}
-	_ = eachLine(io.NewSectionReader(file, offset, info.Size()-offset), func(uint32, []byte, error) bool { n++; return true }) // the real pass reports it
-	return n
-}
-
 // stream sends the inputs until they or ctx end. Each passes through prepare first.
 func (s *source) stream(ctx context.Context, prepare func(*client.MapInput)) <-chan client.MapInput {
 	inputs := make(chan client.MapInput)
@@ -209,7 +203,7 @@ func (s *source) stream(ctx context.Context, prepare func(*client.MapInput)) <-c
 		case s.Objects != nil:
 			s.err = s.eachInputObject(ctx, send)
 		case s.lines != nil:
-			s.err = eachLine(s.lines, func(number uint32, line []byte, err error) bool {
+			s.err = s.lines.each(func(number uint32, line []byte, err error) bool {
 				in := client.MapInput{Number: number, Body: line, ContentType: s.ContentType, Err: err}
 				if err == nil {
 					checkLine(&in)
@@ -245,55 +239,14 @@ func (s *source) eachInputObject(ctx context.Context, visit func(client.MapInput
 
 // asElement makes an input an element of an array: JSON as it is, and other text as a string.
 func asElement(in *client.MapInput) {
-	if in.ContentType == "" || IsJSONType(in.ContentType) {
-		return
-	}
-	if !utf8.Valid(in.Body) {
-		in.Err = errors.New("with --batch, an input must be JSON or text")
-		return
-	}
-	in.Body, in.Err = json.Marshal(string(in.Body))
-}
-
-// eachLine visits the lines that are not blank, until visit returns false. A line that is too long comes as an error.
-func eachLine(r io.Reader, visit func(number uint32, line []byte, err error) bool) error {
-	lines := bufio.NewReaderSize(r, 64<<10)
-	for number := uint32(1); ; number++ {
-		var line []byte
-		err := bufio.ErrBufferFull
-		for errors.Is(err, bufio.ErrBufferFull) {
-			var part []byte
-			part, err = lines.ReadSlice('\n')
-			if len(line) <= maxLine {
-				line = append(line, part...)
-			}
-		}
-		if err != nil && !errors.Is(err, io.EOF) {
-			return fmt.Errorf("read line %d: %w", number, err)
-		}
-		if number == 1 {
-			line = bytes.TrimPrefix(line, []byte("\ufeff")) // programs on Windows write a byte order mark
-		}
-		more := true
-		if len(line) > maxLine {
-			more = visit(number, nil, errLineTooLong)
-		} else if len(bytes.TrimSpace(line)) > 0 {
-			more = visit(number, bytes.TrimRight(line, "\r\n"), nil)
-		}
-		if err != nil || !more {
-			return nil
-		}
-	}
-}
-
-// checkLine fails a line that should be JSON and is not.
-func checkLine(in *client.MapInput) {
-	if in.ContentType != "" && !IsJSONType(in.ContentType) {
-		return
-	}
-	in.Body = bytes.TrimSpace(in.Body) // in other text, a tab may end an empty column
-	if err := json.Unmarshal(in.Body, new(json.RawMessage)); err != nil {
-		in.Err = fmt.Errorf("invalid JSON: %w; for lines of plain text, add --lines", err)
+	text, err := textfile.Decode(in.Body)
+	switch {
+	case err != nil:
+		in.Err = fmt.Errorf("with --batch, an input must be JSON or text: %w", err)
+	case in.ContentType == "" || IsJSONType(in.ContentType):
+		in.Body = text
+	default:
+		in.Body, in.Err = json.Marshal(string(text))
 	}
 }
 
@@ -351,7 +304,7 @@ func (s *source) isInput(path string, entry fs.DirEntry) bool {
 
 // typeOf returns the media type of a file or an object, which is that of `covey invoke --file`.
 func (s *source) typeOf(name string) string {
-	if s.ContentType == "" && !strings.HasSuffix(name, ".json") {
+	if s.ContentType == "" && !hasExtension(name, ".json") {
 		return "application/octet-stream"
 	}
 	return s.ContentType

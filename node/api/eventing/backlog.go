@@ -274,6 +274,10 @@ func (s *Messages) browse(c *rest.Request) error {
 	out := wire.StoredEvents{Items: []wire.StoredEvent{}, More: page.GetMore()}
 	room := &pageBudget{each: maxListed, all: maxPage}
 	for _, m := range page.GetMessages() {
+		if room.endsPage() {
+			out.More = true
+			break
+		}
 		out.Items = append(out.Items, s.storedOf(c.R.Context(), m, room))
 	}
 	return c.Reply(http.StatusOK, out)

@@ -77,6 +77,8 @@ func (s *Messages) Routes() []rest.Route {
 			Method: "POST", Path: source + "/events/batch", Action: auth.Invoke, Handle: s.publishBatch,
 			In: wire.PublishRequest{}, Out: wire.List[wire.Published]{}, Status: 202, Params: "X-Covey-Request-Id",
 		},
+		// BodyLimit returns the size of the largest event or synchronous call that this node accepts.
+		{Method: "GET", Path: "/v1/apps/{app}/body-limit", Action: auth.Invoke, Handle: s.bodyLimit, Out: wire.BodyLimit{}},
 		// Read returns the records of a source, in order.
 		{Method: "GET", Path: source + "/events", Action: auth.Read, Handle: s.readRecords, Out: wire.StreamRecords{}, Params: "from since max wait"},
 		// Receive receives messages from a queue.
@@ -102,8 +104,8 @@ func (s *Messages) Routes() []rest.Route {
 const (
 	// maxBatch limits the number of events per request.
 	maxBatch = 10_000
-	// maxListed limits the payload of one event in a list, and maxPage their total.
-	// Beyond that, the list has only the size.
+	// maxListed limits the payload of one event in a list, which has only the size of a larger one.
+	// maxPage limits their total.
 	maxListed, maxPage = 256 << 10, 8 << 20
 	// defaultListed is the default page size.
 	defaultListed = 100
@@ -151,6 +153,11 @@ func (s *Messages) publishOne(c *rest.Request) error {
 		e.Delay = delay
 	}
 	return s.publish(c, out)
+}
+
+// bodyLimit serves GET …/body-limit, so that a client can stop reading a payload from a pipe.
+func (s *Messages) bodyLimit(c *rest.Request) error {
+	return c.Reply(http.StatusOK, wire.BodyLimit{MaxBytes: s.Bodies.Max})
 }
 
 // attributesOf extracts the event's attributes from the request headers.
@@ -243,6 +250,10 @@ func (s *Messages) readRecords(c *rest.Request) error {
 	out := wire.StreamRecords{Items: []wire.StreamRecord{}, Next: page.GetNext()}
 	room := &pageBudget{each: maxListed, all: maxPage}
 	for _, r := range page.GetRecords() {
+		if room.endsPage() {
+			out.Next = r.GetPosition()
+			break
+		}
 		out.Items = append(out.Items, wire.StreamRecord{Position: r.GetPosition(), Event: s.eventOf(ctx, r.GetMessage(), room)})
 	}
 	return c.Reply(http.StatusOK, out)
@@ -276,6 +287,9 @@ func listMax(q *rest.Query) int32 {
 // pageBudget is the number of payload bytes allowed per event, and left in the whole
 // response.
 type pageBudget struct{ each, all int64 }
+
+// endsPage reports whether the next event might lose its payload, and so belongs on the next page.
+func (b *pageBudget) endsPage() bool { return b.all < maxPage/4 }
 
 // eventOf converts a message to its API form. If the payload is unavailable or over
 // budget, it reports only the size.

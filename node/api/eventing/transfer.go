@@ -130,6 +130,9 @@ func readImport(c *rest.Request) ([]byte, error) {
 		return nil, rest.BodyError(err)
 	}
 	rest.SetReadDeadline(c.W, time.Time{})
+	if body, err = rest.Text(c.R.Context(), body); err != nil {
+		return nil, err
+	}
 	return body, rest.ReserveJSON(c.R.Context(), body)
 }
 

@@ -40,6 +40,9 @@ func (s *Items) listTyped(c *rest.Request, source *clusterpb.Source) error {
 		return err
 	}
 	out := wire.Items{Items: []wire.Item{}, More: page.LastKey != nil, Typed: true}
+	if out.More {
+		out.Next = typed.PlainJSON(page.LastKey.Plain())
+	}
 	for _, item := range page.Items {
 		out.Items = append(out.Items, wire.Item{Key: typed.PlainJSON(t.Key.Of(item).Plain()), Text: typed.PlainJSON(item.Plain())})
 	}

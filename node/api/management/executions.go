@@ -110,6 +110,18 @@ func (s Executions) find(c *rest.Request) (durable.Ref, error) {
 	return durable.RefOf(x), err
 }
 
+// repair resumes an execution, unless the client has yet to confirm a risk.
+func (s Executions) repair(c *rest.Request, ref durable.Ref, in wire.ExecutionChange) (*durablepb.Execution, error) {
+	risk, err := s.Engine.RepairRisk(c.R.Context(), ref, in.Version)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.RefuseUnconfirmed(risk); err != nil {
+		return nil, err
+	}
+	return s.Engine.Repair(c.R.Context(), ref, in.Version, in.Reason)
+}
+
 // change returns the handler that gives an execution a status.
 func (s Executions) change(status string) func(*rest.Request) error {
 	return func(c *rest.Request) error {
@@ -126,15 +138,10 @@ func (s Executions) change(status string) func(*rest.Request) error {
 		case status == durable.Paused:
 			x, err = s.Engine.Pause(ctx, ref, in.Reason, in.PauseTimeout)
 		default:
-			x, err = s.Engine.Repair(ctx, ref, in.Version, in.Reason)
+			x, err = s.repair(c, ref, in)
 		}
 		if err != nil {
 			return err
-		}
-		if resumed := status != durable.Stopped && status != durable.Paused; resumed {
-			if warning := s.Engine.RepairWarning(c.R.Context(), x); warning != "" {
-				c.W.Header().Add(wire.HeaderWarning, warning)
-			}
 		}
 		c.AuditDetail(fmt.Sprintf("status=%s version=%d", strings.ToLower(x.Status), x.Version))
 		return c.Reply(http.StatusOK, executionView(x))

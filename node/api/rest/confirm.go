@@ -27,6 +27,15 @@ func (c *Request) Confirm(risks []string) { c.confirmed = risks }
 // ConfirmAll is for a request whose very purpose includes every risk.
 func (c *Request) ConfirmAll() { c.confirmsAll = true }
 
+// RefuseUnconfirmed returns the error for a risk that a handler has found, unless the client has confirmed it.
+// risk completes "this would", or is empty.
+func (c *Request) RefuseUnconfirmed(risk string) error {
+	if risk == "" || Header(c.R, wire.HeaderConfirm) == "true" {
+		return nil
+	}
+	return &unconfirmedError{risk: risk}
+}
+
 // checkRisks refuses a command that would open a guarded route or delete data, unless the client has confirmed that.
 // It returns the state that it has judged by, or nil if there was nothing to judge.
 func (c *Request) checkRisks(cmd *clusterpb.Command) (judged *state.View, _ error) {

@@ -19,6 +19,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/httptext"
+	"github.com/covey-dev/covey/internal/textfile"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -83,6 +84,9 @@ func (c *Request) DecodeUpTo(out any, limit int64) error {
 		return BodyError(err)
 	}
 	SetReadDeadline(c.W, time.Time{})
+	if raw, err = Text(c.R.Context(), raw); err != nil {
+		return err
+	}
 	if len(bytes.TrimSpace(raw)) == 0 {
 		return nil
 	}
@@ -90,6 +94,22 @@ func (c *Request) DecodeUpTo(out any, limit int64) error {
 		return err
 	}
 	return c.Unmarshal(raw, out)
+}
+
+// Text returns a body that the node parses as UTF-8. With curl, it is often a file as an editor has saved it.
+func Text(ctx context.Context, body []byte) ([]byte, error) {
+	if textfile.IsPlain(body) {
+		return body, nil
+	}
+	const decodingCost = 6 // UTF-16 grows by half, and each of the two steps has a growing buffer
+	if err := budget.From(ctx).Take(decodingCost * int64(len(body))); err != nil {
+		return nil, err
+	}
+	text, err := textfile.Decode(body)
+	if err != nil {
+		return nil, BadRequest("read the body: " + err.Error())
+	}
+	return text, nil
 }
 
 // ReserveJSON reserves the memory for decoding a JSON document.

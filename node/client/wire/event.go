@@ -63,6 +63,11 @@ type StreamRecords struct {
 	Next  uint64         `json:"next"`
 }
 
+// BodyLimit is a node's --max-body.
+type BodyLimit struct {
+	MaxBytes int64 `json:"max_bytes"`
+}
+
 // ReceiveRequest asks a queue for messages.
 type ReceiveRequest struct {
 	// Max messages, 1 by default; the request waits up to WaitMS for the first.

@@ -30,7 +30,7 @@ type ExecutionQuery struct {
 	Function, Status string
 	Version          uint64
 	Open             bool
-	// Marker is the previous page's Next. Limit is 100 by default, and at most 1,000.
+	// Marker is the previous page's Next. Limit is 100 by default.
 	Marker string
 	Limit  int
 }

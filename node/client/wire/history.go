@@ -92,11 +92,15 @@ type RequestQuery struct {
 	Status, Path string
 	Since        time.Time
 	Limit        int
+	// Marker is the Next of an earlier list.
+	Marker string `json:",omitempty"`
 }
 
 // Requests lists calls, the newest first.
 type Requests struct {
 	Items []Request `json:"items"`
+	// Next is the marker of the next page, if there is one.
+	Next string `json:"next,omitempty"`
 	// Missing names the nodes that did not respond. The requests that entered there are not listed.
 	Missing []string `json:"missing,omitempty"`
 }

@@ -95,6 +95,9 @@ type Invocations struct {
 	List[Invocation]
 	// More is set if the list was truncated.
 	More bool `json:"more,omitempty"`
+	// Next is the marker of the next page. A list of running calls may be truncated without one, if
+	// over 10,000 waiting calls precede them.
+	Next string `json:"next,omitempty"`
 }
 
 // ResolvedVersion is the version for a series of asynchronous calls.
@@ -105,6 +108,9 @@ type ResolvedVersion struct {
 	// Created tells the version from another cluster's with the same number.
 	Created time.Time `json:"created"`
 	Durable bool      `json:"durable,omitempty"`
+	Job     bool      `json:"job,omitempty"`
+	// Program means that a call's result is the files that a program leaves, or else its standard output.
+	Program bool `json:"program,omitempty"`
 	// MaxPayload is the largest payload in bytes that the version takes, or 0 if only the app's quota limits it.
 	MaxPayload int64 `json:"max_payload,omitempty"`
 	// WaitsFor is set while no node that the version selects is up, as in "a node with pool=rented",

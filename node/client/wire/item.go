@@ -28,6 +28,8 @@ type Items struct {
 	Items []Item `json:"items"`
 	// More is set if there is another page.
 	More bool `json:"more,omitempty"`
+	// Next is the parameter after for the next page of a typed table. Even an empty page may have one.
+	Next string `json:"next,omitempty"`
 	// Typed is set if the table is typed. The last page may then be empty.
 	Typed bool `json:"typed,omitempty"`
 }

@@ -72,7 +72,7 @@ func table(r *request) (*page, error) {
 	}
 	d := &tableData{Source: source, After: r.Form.Get("after")}
 	load(r, &d.Page, func(ctx context.Context) (wire.Items, error) {
-		return value(r.api.Items(ctx, d.App, d.Name, "", d.After, itemsPerPage))
+		return value(r.api.ItemPage(ctx, d.App, d.Name, "", d.After, itemsPerPage))
 	})
 	if len(d.Key) > 0 {
 		load(r, &d.Status, func(ctx context.Context) (wire.TableStatus, error) {
