@@ -18,8 +18,10 @@ import (
 const (
 	// certDir is where OpenSSL, GnuTLS and Go look for a base's authorities if no variable names them.
 	certDir = "/etc/ssl/certs"
-	// baseBundle is the file that every base gets, and debianJavaStore is what Debian's Java reads.
-	baseBundle, debianJavaStore = certDir + "/ca-certificates.crt", certDir + "/java/cacerts"
+	// baseBundle is the file that every base gets.
+	baseBundle = certDir + "/ca-certificates.crt"
+	// The distributions' own builds of Java read these.
+	debianJavaStore, fedoraJavaStore = certDir + "/java/cacerts", "/etc/pki/ca-trust/extracted/java/cacerts"
 )
 
 // trustEnvironment returns the variables that make programs trust a bundle, if there is one.
@@ -57,25 +59,26 @@ func (p *Pool) replaceTrust(t toolchain) error {
 		_, err := root.Lstat(baseName(path))
 		return err == nil
 	}
+	others := map[string][]byte{}
 	for _, path := range cabundle.Paths() {
 		if path != baseBundle && has(path) {
-			if err := replaceFile(root, path, p.cfg.Authorities); err != nil {
-				return err
-			}
+			others[path] = p.cfg.Authorities
 		}
 	}
 	// Adding to Java's own store would take a second format, because that is PKCS #12 from Java 18 on.
-	stores := slices.DeleteFunc([]string{debianJavaStore, "/etc/pki/ca-trust/extracted/java/cacerts"}, func(path string) bool { return !has(path) })
+	stores := slices.DeleteFunc([]string{debianJavaStore, fedoraJavaStore}, func(path string) bool { return !has(path) })
 	if home := t.env["JAVA_HOME"]; home != "" {
 		stores = append(stores, home+"/lib/security/cacerts")
 	}
-	if len(stores) == 0 || p.cfg.JavaTrust == nil {
-		return nil
+	if len(stores) > 0 && p.cfg.JavaTrust != nil {
+		store := p.cfg.JavaTrust(p.cfg.Authorities)
+		for _, path := range stores {
+			others[path] = store
+		}
 	}
-	store := p.cfg.JavaTrust(p.cfg.Authorities)
-	for _, path := range stores {
-		if err := replaceFile(root, path, store); err != nil {
-			p.log.Warn().Str("path", path).Err(err).Msg("Java will not trust the endpoints that this node intercepts")
+	for path, content := range others {
+		if err := replaceFile(root, path, content); err != nil {
+			p.log.Warn().Str("path", path).Err(err).Msg("programs that read this file of a runtime will not trust the node's authorities")
 		}
 	}
 	return nil

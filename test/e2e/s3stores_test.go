@@ -78,11 +78,9 @@ func TestThePackagedUnitFindsAWSCredentials(t *testing.T) {
 	check(t, err)
 	home := folder(t, ".aws/credentials", "[default]\naws_access_key_id = ann\naws_secret_access_key = quail\n")
 	n := newNode(t, "node-1")
-	n.env = []string{"HOME=", "AWS_ACCESS_KEY_ID=", "AWS_SECRET_ACCESS_KEY=", "AWS_EC2_METADATA_DISABLED=true"} // systemd sets none of them
-	for line := range strings.Lines(string(unit)) {
-		if pair, ok := strings.CutPrefix(strings.TrimSpace(line), "Environment="); ok {
-			n.env = append(n.env, strings.ReplaceAll(pair, "%h", home))
-		}
+	n.env = []string{"HOME=", "AWS_ACCESS_KEY_ID=", "AWS_SECRET_ACCESS_KEY=", "AWS_EC2_METADATA_DISABLED=true"} // a unit inherits none of them
+	if strings.Contains(string(unit), "\nUser=") {                                                              // see $HOME in systemd.exec(5)
+		n.env = append(n.env, "HOME="+home)
 	}
 	bucket := new(s3test.Memory)
 	n.start("--init", "--blob-store", serveS3(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

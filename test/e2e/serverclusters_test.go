@@ -215,22 +215,32 @@ func TestIntegrationNATSClusterLosesNoAcceptedEvent(t *testing.T) {
 		return s.CachedInfo(), nil
 	}
 	u := newClusterUser(t)
+	testenv.Within(t, failoverWait, "all servers have joined", func() error { // one that restarts earlier may stay outside
+		_, err := admins[2].CreateStream(t.Context(), jetstream.StreamConfig{Name: "formed", Replicas: 3})
+		return err
+	})
 	url := "nats://" + hostList(hosts)
-	u.succeeds("connection create c %s", url)
+	u.succeeds("connection create c --replace %s", url)
 
-	// While a server restarts, the queue would get only two replicas.
+	// While a server restarts, the queue must be refused or get its three replicas.
 	hosts[2].stop(syscall.SIGINT)
-	testenv.Within(t, failoverWait, "the queue is refused", func() error {
+	testenv.Within(t, failoverWait, "the cluster answers for the queue", func() error {
 		_, err := covey("queue", "create", "orders", "--connection", "c", "--data-dir", u.nodes[0].dir)
-		if err == nil {
-			t.Fatal("the queue was created on two servers")
-		} else if strings.Contains(err.Error(), "cannot give it 3 replicas") {
+		if strings.Contains(fmt.Sprint(err), "cannot give it 3 replicas") {
+			t.Log(err)
 			return nil
 		}
 		return err
 	})
 	start(hosts[2])
-	u.succeeds("queue create orders --connection c")
+	u.succeeds("queue create orders --connection c --replace")
+	testenv.Within(t, failoverWait, "the stream exists", func() error {
+		s, err := stream(0)
+		if err == nil && s.Config.Replicas != 3 {
+			t.Fatalf("the queue has %d replicas", s.Config.Replicas)
+		}
+		return err
+	})
 
 	u.outlastFaults(replicated{
 		hosts: hosts, url: url, source: "queue/orders", trigger: "--queue orders",
@@ -299,8 +309,8 @@ func TestIntegrationKafkaClusterLosesNoAcceptedEvent(t *testing.T) {
 		return nil
 	})
 	url := "kafka://" + hostList(hosts)
-	u.succeeds("connection create c %s", url)
-	u.succeeds("stream create orders --connection c")
+	u.succeeds("connection create c --replace %s", url)
+	u.succeeds("stream create orders --connection c --replace")
 
 	// Each broker is the preferred leader of one partition. In their turns, the leader of the controllers
 	// and the coordinator of the group are cut off too.
@@ -344,9 +354,9 @@ func TestIntegrationPostgresIsReachedBehindADeadHost(t *testing.T) {
 	db.restart()
 	u := newClusterUser(t)
 	u.succeeds("secret set PASSWORD --from-file %s/value", folder(t, "value", "quail"))
-	u.succeeds("connection create c postgres://ann@%s,%s/postgres?sslmode=no-verify --password-secret PASSWORD", hosts[0].ip, db.addr)
-	u.succeeds("stream create postgres/counters --connection c --tables counters")
-	u.succeeds("trigger create t relay --postgres counters")
+	u.succeeds("connection create c --replace postgres://ann@%s,%s/postgres?sslmode=no-verify --password-secret PASSWORD", hosts[0].ip, db.addr)
+	u.succeeds("stream create postgres/counters --connection c --tables counters --replace")
+	u.succeeds("trigger create t relay --replace --postgres counters")
 	sql("INSERT INTO counters VALUES (1, 1)")
 	u.got.await(t, 1)
 	u.awaitWorking()

@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/covey-dev/covey/events/connector"
-	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/failover"
 )
 
@@ -18,9 +17,6 @@ const (
 	// anySeed is the only seed that the library knows, and stands for whichever host of the URL answers.
 	// The library would give each seed its turn for ever, and wait for a dead one each time.
 	anySeed = "seed.invalid:9092"
-	// connectTimeout ends before the caller of a status gives up, so that the library learns that a broker
-	// is unreachable, and looks for a new coordinator. It leaves time to send a lost packet twice more.
-	connectTimeout = 4 * time.Second
 	// handshakeTimeout bounds the TLS handshake, and a seed's first answer.
 	handshakeTimeout = 10 * time.Second
 )
@@ -55,14 +51,9 @@ func (c *client) probe(ctx context.Context, address string) (string, error) {
 }
 
 func (c *client) dialHost(ctx context.Context, address string) (net.Conn, error) {
-	connecting, cancel := context.WithTimeout(ctx, connectTimeout)
-	defer cancel()
-	conn, err := c.server.Dial(connecting, "tcp", address)
-	if err != nil && connecting.Err() != nil && ctx.Err() == nil {
-		// The library would take an error of a context for its caller's, and keep using this broker.
-		silent := fmt.Errorf("%s does not answer", address)
-		err = errdefs.New(&net.OpError{Op: "dial", Net: "tcp", Err: silent}, silent.Error())
-	}
+	// The node ends the attempt, with a network error. If a context ended it, the library would
+	// take that for its caller's, and keep using the broker.
+	conn, err := c.server.Dial(ctx, "tcp", address)
 	if err != nil {
 		return nil, dialError{err, "check the address, and that the broker is running"}
 	} else if !c.server.Secure {
@@ -71,7 +62,7 @@ func (c *client) dialHost(ctx context.Context, address string) (net.Conn, error)
 	config := c.server.TLS.Clone()
 	config.ServerName, _, _ = net.SplitHostPort(address) // Dial has parsed it
 	secure := tls.Client(conn, config)
-	ctx, cancel = context.WithTimeout(ctx, handshakeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	if err := secure.HandshakeContext(ctx); err != nil {
 		_ = conn.Close()
