@@ -11,9 +11,14 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// Executions returns up to q.Limit of an app's durable executions, newest first.
+// Executions returns up to q.Limit of an app's durable executions, newest first. Without a limit it returns
+// one page, which is quick, but may be short or empty if few executions match.
 func (c *Client) Executions(ctx context.Context, app string, q wire.ExecutionQuery) (*wire.Executions, error) {
-	return gather(cmp.Or(q.Limit, defaultLimit), c.executionPage(ctx, app, q), func(earlier, page *wire.Executions) {
+	fetch := c.executionPage(ctx, app, q)
+	if q.Limit == 0 {
+		return fetch("", 0)
+	}
+	return gather(q.Limit, fetch, func(earlier, page *wire.Executions) {
 		page.Items = append(earlier.Items, page.Items...)
 		page.Callers = earlier.Callers
 	})

@@ -77,6 +77,8 @@ func TestOtherEncodingsAreRefusedWithTheirCause(t *testing.T) {
 		o.script(false, "line 2 has another encoding", "cd %s && covey %s", dir, command)
 	}
 	o.script(false, "line 2: the value refers to HOST", "covey function update cat --env-file %s/reference.env", dir)
+	o.deployLine("picky", "exit 65")
+	o.script(false, "is not in UTF-8, and the function gets it unchanged", "covey map picky %s/order.json", dir)
 	o.script(true, "(8 bytes)", "covey secret set A --from-file - <%s/order.json 2>&1", dir)
 }
 

@@ -25,7 +25,9 @@ type mapFailures struct {
 	// log returns the last lines that a call has written.
 	log func(*wire.Invocation) []string
 	// label names an input.
-	label     func(name string, number uint32) string
+	label func(name string, number uint32) string
+	// hint returns what to add to the error of a file.
+	hint      func(name string) string
 	hasLogged bool
 	kinds     []*errorKind
 	// retried holds the errors that were shown for inputs that get another try.
@@ -43,7 +45,7 @@ type errorKind struct {
 
 func (f *mapFailures) add(r client.MapResult, final bool) {
 	input := f.label(r.Name, r.Number)
-	text := cell(strings.TrimSpace(r.Err.Error()))
+	text := cell(strings.TrimSpace(r.Err.Error())) + f.hint(r.Name)
 	at := slices.IndexFunc(f.kinds, func(k *errorKind) bool { return k.text == text })
 	switch {
 	case !final && time.Until(r.Call.Next) > 10*time.Second:

@@ -100,7 +100,7 @@ func (o *mapOutput) begin(ctx context.Context, c *client.Client, run *maprun.Run
 	o.locate = run.Locate
 	o.listNodes = func() map[string]string { return nodeNames(ctx, c) }
 	o.names = o.listNodes()
-	o.failures = mapFailures{say: o.note, label: o.label, log: func(call *wire.Invocation) []string { return lastLogLines(ctx, c, call, o.opts.Version) }}
+	o.failures = mapFailures{say: o.note, label: o.label, hint: run.EncodingHint, log: func(call *wire.Invocation) []string { return lastLogLines(ctx, c, call, o.opts.Version) }}
 	o.began = time.Now()
 }
 

@@ -310,6 +310,20 @@ func (s *source) typeOf(name string) string {
 	return s.ContentType
 }
 
+// EncodingHint returns what to add to the error of a .json file that is not plain UTF-8, or else "". A function gets
+// a map's files byte for byte, and its JSON parser rarely names the cause.
+func (m *Run) EncodingHint(name string) string {
+	info, err := os.Stat(name)
+	isJSONFile := m.source.paths != nil && m.source.ContentType == "" && hasExtension(name, ".json")
+	if !isJSONFile || m.source.Batch > 0 || err != nil || !info.Mode().IsRegular() || info.Size() > maxLine {
+		return ""
+	}
+	if content, err := os.ReadFile(name); err != nil || textfile.IsPlain(content) {
+		return ""
+	}
+	return "; the file has a byte order mark or is not in UTF-8, and the function gets it unchanged, so save it as plain UTF-8"
+}
+
 // loadFile reads a small file. Of a large one it keeps only the digest.
 func (s *source) loadFile(in *client.MapInput) error {
 	path := in.Name
