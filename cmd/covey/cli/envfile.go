@@ -10,28 +10,31 @@ import (
 	"github.com/covey-dev/covey/internal/textfile"
 )
 
-// readEnvFile returns the variables of a dotenv file, as NAME=VALUE.
-func readEnvFile(path string) ([]string, error) {
-	text, err := textfile.ReadFile(path)
-	if err != nil {
-		return nil, fmt.Errorf("read env file: %w", err)
+// readEnvFiles returns the variables of dotenv files in their order, as NAME=VALUE.
+func readEnvFiles(paths []string) (all []string, _ error) {
+	defined := map[string]bool{}
+	for _, path := range paths {
+		text, err := textfile.ReadFile(path)
+		if err != nil {
+			return nil, fmt.Errorf("read env file: %w", err)
+		}
+		variables, err := parseEnv(textfile.WithLF(text), defined)
+		if err != nil {
+			return nil, usagef("%s, %w", path, err)
+		}
+		all = append(all, variables...)
 	}
-	variables, err := parseEnv(textfile.WithLF(text))
-	if err != nil {
-		return nil, usagef("%s, %w", path, err)
-	}
-	return variables, nil
+	return all, nil
 }
 
 // parseEnv reads the dotenv format. Unlike the libraries for it, it expands nothing, because that corrupts
-// a password with a dollar sign. It refuses $NAME if the file defines NAME, since its author expects an expansion.
-// An error has the line's number but not its text, which may be a secret.
-func parseEnv(text string) (variables []string, _ error) {
+// a password with a dollar sign. It adds the file's names to defined, and refuses $NAME for any name there, since
+// the author expects an expansion. An error has the line's number but not its text, which may be a secret.
+func parseEnv(text string, defined map[string]bool) (variables []string, _ error) {
 	assignment := regexp.MustCompile(`^(?:export[ \t]+)?([A-Za-z_][\w.-]*)[ \t]*=`)
 	reference := regexp.MustCompile(`\$\{?([A-Za-z_]\w*)`)
 	type use struct{ name, rest string }
 	var uses []use
-	defined := map[string]bool{}
 	rest := text
 	line := func() int { return 1 + strings.Count(strings.TrimSuffix(text, rest), "\n") }
 	for {

@@ -3,7 +3,6 @@ package cli
 import (
 	"maps"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -85,12 +84,12 @@ func (f *functionFlags) apply(src *builder.Source) error {
 // override applies the flags to m and returns them.
 func (f *functionFlags) override(m *manifest.Manifest) (settingFlags, error) {
 	flags := maps.Clone(f.settings)
-	for _, file := range slices.Backward(f.envFiles) {
-		lines, err := readEnvFile(file)
+	if len(f.envFiles) > 0 {
+		lines, err := readEnvFiles(f.envFiles)
 		if err != nil {
 			return nil, err
 		}
-		flags["env"] = &settingFlag{texts: append(lines, flags["env"].texts...)} // later files and --env override it
+		flags["env"] = &settingFlag{texts: append(lines, flags["env"].texts...)} // later files and --env override earlier ones
 	}
 	if err := m.Override(flags); err != nil {
 		return nil, &usageError{err}
