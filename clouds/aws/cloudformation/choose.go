@@ -131,9 +131,13 @@ func (in *Input) addStack(added Template, alone bool, environment string) (strin
 	}
 	stem := stemOf(added.Path)
 	folder := SourceFolder(added.Path)
-	config, _ := readSAMConfig(in.Project, added.Path) // the import reports it
+	config, err := readSAMConfig(in.Project, added.Path)
+	unreadable := err != nil && len(config.environments) == 0 // the import reports any other error
 	configured := ""
 	if path.Dir(config.file) == folder && (alone || stem == "template") {
+		if unreadable && added.Stack == "" {
+			return "", fmt.Errorf("%s may name the stack, but %w; fix it, or pass NAME=%s", config.file, err, added.Path)
+		}
 		configured = config.stacks[environment]
 	}
 	generic := stem == "template" || strings.HasPrefix(stem, "cloudformation-template")

@@ -61,6 +61,15 @@ func TestAnEnvironmentOfSAMCanBeChosen(t *testing.T) {
 	if in.Stacks[0].Name != "eggs" {
 		t.Errorf("got %+v", in.Stacks)
 	}
+	marked := with(project("template.yaml", "\ufeff"+oneFunction("", "")), map[string]string{"samconfig.toml": "\ufeffdefault.deploy.parameters.stack_name = 'eggs'"})
+	if stacks := chosen(t, marked, Choices{}).Stacks; stacks[0].Name != "eggs" {
+		t.Errorf("with byte order marks, got %+v", stacks)
+	}
+	latin := with(marked, map[string]string{"samconfig.toml": "# f\xfcr alle\ndefault.deploy.parameters.stack_name = 'eggs'"})
+	latin.Stacks = nil
+	if stacks, err := Choose(latin, Choices{}); !strings.Contains(fmt.Sprint(err), "line 1 has another encoding") {
+		t.Errorf("in Windows-1252, got %+v, %v", stacks, err)
+	}
 }
 
 func TestAStaleBuildIsReported(t *testing.T) {
@@ -78,6 +87,8 @@ func TestParametersComeFromSAMsConfiguration(t *testing.T) {
 	const deploy = "version = 0.1\n[default.deploy.parameters]\nparameter_overrides = "
 	for _, c := range [][3]string{
 		{"toml", deploy + `"Stage=\"prod\" Title=\"a Stage=dev\""`, "is private"},
+		{"toml", "\ufeff" + strings.ReplaceAll(deploy, "\n", "\r\n") + `"Stage=prod"`, "is private"},
+		{"toml", "\xff\xfe" + strings.Join(strings.Split(deploy+`"Stage=prod"`, ""), "\x00") + "\x00", "is private"}, // UTF-16
 		{"toml", deploy + `["Other=1", "Stage=prod"]`, "is private"},
 		{"toml", deploy + `"ParameterKey=Stage,ParameterValue=prod"`, "is private"},
 		{"yaml", "default: {global: {parameters: {parameter_overrides: [{Stage: prod}]}}}", "is private"},
