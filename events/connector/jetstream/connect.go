@@ -1,7 +1,6 @@
 package jetstream
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -133,8 +132,8 @@ func (d *dialer) Dial(network, address string) (net.Conn, error) {
 }
 
 // choose implements nats.ReconnectToServerHandler. It returns the first server that greets, or nil to
-// leave the choice to the library. The server that was just left comes after the others. Those whose
-// login has failed come last, and after a pause.
+// leave the choice to the library. It begins after the server that was tried last, so that each gets its
+// turn if one greets but does not work. A server whose last attempt has failed is tried after a pause.
 func (d *dialer) choose(pool []nats.Server, _ nats.ServerInfo) (*nats.Server, time.Duration) {
 	if len(pool) < 2 {
 		return nil, 0
@@ -142,7 +141,6 @@ func (d *dialer) choose(pool []nats.Server, _ nats.ServerInfo) (*nats.Server, ti
 	if i := slices.IndexFunc(pool, func(s nats.Server) bool { return s.URL.Host == d.latest.Load() }); i >= 0 {
 		pool = slices.Concat(pool[i+1:], pool[:i+1])
 	}
-	slices.SortStableFunc(pool, func(a, b nats.Server) int { return cmp.Compare(a.Reconnects, b.Reconnects) })
 	ctx, cancel := context.WithTimeout(context.Background(), dialTimeout)
 	defer cancel()
 	found, err := failover.Connect(ctx, failover.NewHosts(pool...), func(ctx context.Context, s nats.Server) (*nats.Server, error) {
