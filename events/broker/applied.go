@@ -14,6 +14,12 @@ func (l *leaseManager) onApplied(txns []*eventspb.Txn, results []*eventspb.TxnRe
 		for _, queue := range results[i].GetOutcome().GetFired() {
 			l.appended(queue)
 		}
+		for _, u := range results[i].GetOutcome().GetUnblocked() {
+			q := l.queue(u.GetQueue())
+			for _, seq := range u.GetSeqs() {
+				l.rescan(q, seq)
+			}
+		}
 	}
 }
 
@@ -53,14 +59,10 @@ func (l *leaseManager) applied(txn *eventspb.Txn) {
 	}
 	for _, r := range txn.GetRedrives() {
 		l.appended(r.GetQueue())
-		if r.GetRetriesWithinMs() > 0 {
-			l.restart(l.queue(r.GetQueue()))
-		}
 	}
 	for _, p := range txn.GetPurges() {
-		if q := l.queue(p.GetQueue()); !p.GetDead() {
-			// The purge may have removed the first message for a key.
-			l.restart(q)
+		if !p.GetDead() {
+			l.purged(l.queue(p.GetQueue()), p.GetSeqs())
 		}
 	}
 	for _, d := range txn.GetDrops() {
@@ -68,9 +70,25 @@ func (l *leaseManager) applied(txn *eventspb.Txn) {
 			for _, c := range q.leases {
 				l.drop(c)
 			}
-			l.forgetQueue(q.name)
+			l.forgetQueue(q)
 		}
 	}
+}
+
+// purged forgets removed messages. Without seqs, the queue has only its leased messages left.
+func (l *leaseManager) purged(q *queueState, seqs []uint64) {
+	if len(seqs) == 0 {
+		l.restart(q)
+		return
+	}
+	for _, seq := range seqs {
+		q.forget(seq)
+		if seq == q.barrier && seq != 0 {
+			q.barrier = l.firstBarrier(q.name)
+			q.more = true
+		}
+	}
+	l.activate(q)
 }
 
 // appended records that a queue has new messages.

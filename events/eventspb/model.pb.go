@@ -196,7 +196,7 @@ func (x Hold_Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Hold_Reason.Descriptor instead.
 func (Hold_Reason) EnumDescriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{30, 0}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{32, 0}
 }
 
 // Message is one event.
@@ -2076,8 +2076,10 @@ type Redrive struct {
 	Seqs []uint64 `protobuf:"varint,2,rep,packed,name=seqs,proto3" json:"seqs,omitempty"`
 	// If set, it instead makes the messages due whose retry is at most so far ahead. They keep their places and their attempts.
 	RetriesWithinMs int64 `protobuf:"varint,3,opt,name=retries_within_ms,json=retriesWithinMs,proto3" json:"retries_within_ms,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// If set, it looks only at these messages.
+	Span          *Span `protobuf:"bytes,4,opt,name=span,proto3" json:"span,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Redrive) Reset() {
@@ -2131,6 +2133,76 @@ func (x *Redrive) GetRetriesWithinMs() int64 {
 	return 0
 }
 
+func (x *Redrive) GetSpan() *Span {
+	if x != nil {
+		return x.Span
+	}
+	return nil
+}
+
+// Span is a step through a queue's messages, by sequence number.
+type Span struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	After uint64                 `protobuf:"varint,1,opt,name=after,proto3" json:"after,omitempty"`
+	// The last number to look at.
+	Until uint64 `protobuf:"varint,2,opt,name=until,proto3" json:"until,omitempty"`
+	// How many messages the step looks at.
+	Limit         uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Span) Reset() {
+	*x = Span{}
+	mi := &file_events_eventspb_model_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Span) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Span) ProtoMessage() {}
+
+func (x *Span) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_model_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Span.ProtoReflect.Descriptor instead.
+func (*Span) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *Span) GetAfter() uint64 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+func (x *Span) GetUntil() uint64 {
+	if x != nil {
+		return x.Until
+	}
+	return 0
+}
+
+func (x *Span) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
 // Feed advances a subscription and adds the accepted records to its queue. Only the
 // leader proposes feeds.
 type Feed struct {
@@ -2148,7 +2220,7 @@ type Feed struct {
 
 func (x *Feed) Reset() {
 	*x = Feed{}
-	mi := &file_events_eventspb_model_proto_msgTypes[21]
+	mi := &file_events_eventspb_model_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2160,7 +2232,7 @@ func (x *Feed) String() string {
 func (*Feed) ProtoMessage() {}
 
 func (x *Feed) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[21]
+	mi := &file_events_eventspb_model_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2173,7 +2245,7 @@ func (x *Feed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Feed.ProtoReflect.Descriptor instead.
 func (*Feed) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{21}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Feed) GetStream() string {
@@ -2223,7 +2295,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_events_eventspb_model_proto_msgTypes[22]
+	mi := &file_events_eventspb_model_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2235,7 +2307,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[22]
+	mi := &file_events_eventspb_model_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2248,7 +2320,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{22}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Trim) GetStream() string {
@@ -2277,7 +2349,7 @@ type Drop struct {
 
 func (x *Drop) Reset() {
 	*x = Drop{}
-	mi := &file_events_eventspb_model_proto_msgTypes[23]
+	mi := &file_events_eventspb_model_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2289,7 +2361,7 @@ func (x *Drop) String() string {
 func (*Drop) ProtoMessage() {}
 
 func (x *Drop) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[23]
+	mi := &file_events_eventspb_model_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2302,7 +2374,7 @@ func (x *Drop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drop.ProtoReflect.Descriptor instead.
 func (*Drop) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{23}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Drop) GetQueue() string {
@@ -2337,7 +2409,7 @@ type Forget struct {
 
 func (x *Forget) Reset() {
 	*x = Forget{}
-	mi := &file_events_eventspb_model_proto_msgTypes[24]
+	mi := &file_events_eventspb_model_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2349,7 +2421,7 @@ func (x *Forget) String() string {
 func (*Forget) ProtoMessage() {}
 
 func (x *Forget) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[24]
+	mi := &file_events_eventspb_model_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2362,7 +2434,7 @@ func (x *Forget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Forget.ProtoReflect.Descriptor instead.
 func (*Forget) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{24}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Forget) GetStream() string {
@@ -2399,7 +2471,7 @@ type Referrer struct {
 
 func (x *Referrer) Reset() {
 	*x = Referrer{}
-	mi := &file_events_eventspb_model_proto_msgTypes[25]
+	mi := &file_events_eventspb_model_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2411,7 +2483,7 @@ func (x *Referrer) String() string {
 func (*Referrer) ProtoMessage() {}
 
 func (x *Referrer) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[25]
+	mi := &file_events_eventspb_model_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2424,7 +2496,7 @@ func (x *Referrer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Referrer.ProtoReflect.Descriptor instead.
 func (*Referrer) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{25}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Referrer) GetBlob() string {
@@ -2518,7 +2590,7 @@ type Txn struct {
 
 func (x *Txn) Reset() {
 	*x = Txn{}
-	mi := &file_events_eventspb_model_proto_msgTypes[26]
+	mi := &file_events_eventspb_model_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2530,7 +2602,7 @@ func (x *Txn) String() string {
 func (*Txn) ProtoMessage() {}
 
 func (x *Txn) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[26]
+	mi := &file_events_eventspb_model_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2543,7 +2615,7 @@ func (x *Txn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Txn.ProtoReflect.Descriptor instead.
 func (*Txn) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{26}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Txn) GetConditions() []*Condition {
@@ -2709,7 +2781,7 @@ type Bounds struct {
 
 func (x *Bounds) Reset() {
 	*x = Bounds{}
-	mi := &file_events_eventspb_model_proto_msgTypes[27]
+	mi := &file_events_eventspb_model_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2721,7 +2793,7 @@ func (x *Bounds) String() string {
 func (*Bounds) ProtoMessage() {}
 
 func (x *Bounds) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[27]
+	mi := &file_events_eventspb_model_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2734,7 +2806,7 @@ func (x *Bounds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bounds.ProtoReflect.Descriptor instead.
 func (*Bounds) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{27}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Bounds) GetDedupMs() int64 {
@@ -2768,14 +2840,18 @@ type Outcome struct {
 	// The number of messages purged, redriven or fed.
 	Moved uint64 `protobuf:"varint,3,opt,name=moved,proto3" json:"moved,omitempty"`
 	// The queues to which timers have appended.
-	Fired         []string `protobuf:"bytes,4,rep,name=fired,proto3" json:"fired,omitempty"`
+	Fired []string `protobuf:"bytes,4,rep,name=fired,proto3" json:"fired,omitempty"`
+	// Where the next step of a Redrive's span begins, or 0 if there is none.
+	NextAfter uint64 `protobuf:"varint,5,opt,name=next_after,json=nextAfter,proto3" json:"next_after,omitempty"`
+	// The messages that a purge or a redrive may have made deliverable. Only the leader reads this.
+	Unblocked     []*Unblocked `protobuf:"bytes,6,rep,name=unblocked,proto3" json:"unblocked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_events_eventspb_model_proto_msgTypes[28]
+	mi := &file_events_eventspb_model_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2787,7 +2863,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[28]
+	mi := &file_events_eventspb_model_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2800,7 +2876,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{28}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Outcome) GetReceipts() []*Receipt {
@@ -2831,6 +2907,73 @@ func (x *Outcome) GetFired() []string {
 	return nil
 }
 
+func (x *Outcome) GetNextAfter() uint64 {
+	if x != nil {
+		return x.NextAfter
+	}
+	return 0
+}
+
+func (x *Outcome) GetUnblocked() []*Unblocked {
+	if x != nil {
+		return x.Unblocked
+	}
+	return nil
+}
+
+// Unblocked names messages that no longer wait for a backoff, or for an earlier message with their key.
+type Unblocked struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Queue         string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
+	Seqs          []uint64               `protobuf:"varint,2,rep,packed,name=seqs,proto3" json:"seqs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Unblocked) Reset() {
+	*x = Unblocked{}
+	mi := &file_events_eventspb_model_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Unblocked) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Unblocked) ProtoMessage() {}
+
+func (x *Unblocked) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_model_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Unblocked.ProtoReflect.Descriptor instead.
+func (*Unblocked) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *Unblocked) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *Unblocked) GetSeqs() []uint64 {
+	if x != nil {
+		return x.Seqs
+	}
+	return nil
+}
+
 // QueueInfo describes a queue's current state.
 type QueueInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2857,7 +3000,7 @@ type QueueInfo struct {
 
 func (x *QueueInfo) Reset() {
 	*x = QueueInfo{}
-	mi := &file_events_eventspb_model_proto_msgTypes[29]
+	mi := &file_events_eventspb_model_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2869,7 +3012,7 @@ func (x *QueueInfo) String() string {
 func (*QueueInfo) ProtoMessage() {}
 
 func (x *QueueInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[29]
+	mi := &file_events_eventspb_model_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2882,7 +3025,7 @@ func (x *QueueInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueInfo.ProtoReflect.Descriptor instead.
 func (*QueueInfo) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{29}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *QueueInfo) GetQueue() string {
@@ -2977,7 +3120,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_events_eventspb_model_proto_msgTypes[30]
+	mi := &file_events_eventspb_model_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2989,7 +3132,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[30]
+	mi := &file_events_eventspb_model_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3002,7 +3145,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{30}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Hold) GetReason() Hold_Reason {
@@ -3050,7 +3193,7 @@ type Failing struct {
 
 func (x *Failing) Reset() {
 	*x = Failing{}
-	mi := &file_events_eventspb_model_proto_msgTypes[31]
+	mi := &file_events_eventspb_model_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3062,7 +3205,7 @@ func (x *Failing) String() string {
 func (*Failing) ProtoMessage() {}
 
 func (x *Failing) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[31]
+	mi := &file_events_eventspb_model_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3075,7 +3218,7 @@ func (x *Failing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failing.ProtoReflect.Descriptor instead.
 func (*Failing) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{31}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Failing) GetCount() uint64 {
@@ -3137,7 +3280,7 @@ type StreamInfo struct {
 
 func (x *StreamInfo) Reset() {
 	*x = StreamInfo{}
-	mi := &file_events_eventspb_model_proto_msgTypes[32]
+	mi := &file_events_eventspb_model_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3149,7 +3292,7 @@ func (x *StreamInfo) String() string {
 func (*StreamInfo) ProtoMessage() {}
 
 func (x *StreamInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[32]
+	mi := &file_events_eventspb_model_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3162,7 +3305,7 @@ func (x *StreamInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamInfo.ProtoReflect.Descriptor instead.
 func (*StreamInfo) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{32}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *StreamInfo) GetStream() string {
@@ -3219,7 +3362,7 @@ type Cursor struct {
 
 func (x *Cursor) Reset() {
 	*x = Cursor{}
-	mi := &file_events_eventspb_model_proto_msgTypes[33]
+	mi := &file_events_eventspb_model_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3231,7 +3374,7 @@ func (x *Cursor) String() string {
 func (*Cursor) ProtoMessage() {}
 
 func (x *Cursor) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[33]
+	mi := &file_events_eventspb_model_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3244,7 +3387,7 @@ func (x *Cursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cursor.ProtoReflect.Descriptor instead.
 func (*Cursor) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{33}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Cursor) GetQueue() string {
@@ -3292,7 +3435,7 @@ type Stored struct {
 
 func (x *Stored) Reset() {
 	*x = Stored{}
-	mi := &file_events_eventspb_model_proto_msgTypes[34]
+	mi := &file_events_eventspb_model_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3304,7 +3447,7 @@ func (x *Stored) String() string {
 func (*Stored) ProtoMessage() {}
 
 func (x *Stored) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[34]
+	mi := &file_events_eventspb_model_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3317,7 +3460,7 @@ func (x *Stored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stored.ProtoReflect.Descriptor instead.
 func (*Stored) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{34}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Stored) GetQueue() string {
@@ -3582,11 +3725,16 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04seqs\x18\x02 \x03(\x04R\x04seqs\x12\x12\n" +
 	"\x04dead\x18\x03 \x01(\bR\x04dead\x12\x16\n" +
-	"\x06except\x18\x04 \x03(\x04R\x06except\"_\n" +
+	"\x06except\x18\x04 \x03(\x04R\x06except\"\x8a\x01\n" +
 	"\aRedrive\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04seqs\x18\x02 \x03(\x04R\x04seqs\x12*\n" +
-	"\x11retries_within_ms\x18\x03 \x01(\x03R\x0fretriesWithinMs\"t\n" +
+	"\x11retries_within_ms\x18\x03 \x01(\x03R\x0fretriesWithinMs\x12)\n" +
+	"\x04span\x18\x04 \x01(\v2\x15.covey.events.v1.SpanR\x04span\"H\n" +
+	"\x04Span\x12\x14\n" +
+	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x14\n" +
+	"\x05until\x18\x02 \x01(\x04R\x05until\x12\x14\n" +
+	"\x05limit\x18\x03 \x01(\rR\x05limit\"t\n" +
 	"\x04Feed\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x12\n" +
@@ -3647,12 +3795,18 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x06Bounds\x12\x19\n" +
 	"\bdedup_ms\x18\x01 \x01(\x03R\adedupMs\x12\x14\n" +
 	"\x05sweep\x18\x02 \x01(\x03R\x05sweep\x12\x12\n" +
-	"\x04bulk\x18\x03 \x01(\x03R\x04bulk\"\x87\x01\n" +
+	"\x04bulk\x18\x03 \x01(\x03R\x04bulk\"\xe0\x01\n" +
 	"\aOutcome\x124\n" +
 	"\breceipts\x18\x01 \x03(\v2\x18.covey.events.v1.ReceiptR\breceipts\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05moved\x18\x03 \x01(\x04R\x05moved\x12\x14\n" +
-	"\x05fired\x18\x04 \x03(\tR\x05fired\"\xcd\x02\n" +
+	"\x05fired\x18\x04 \x03(\tR\x05fired\x12\x1d\n" +
+	"\n" +
+	"next_after\x18\x05 \x01(\x04R\tnextAfter\x128\n" +
+	"\tunblocked\x18\x06 \x03(\v2\x1a.covey.events.v1.UnblockedR\tunblocked\"5\n" +
+	"\tUnblocked\x12\x14\n" +
+	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
+	"\x04seqs\x18\x02 \x03(\x04R\x04seqs\"\xcd\x02\n" +
 	"\tQueueInfo\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x14\n" +
 	"\x05ready\x18\x02 \x01(\x04R\x05ready\x12\x18\n" +
@@ -3739,7 +3893,7 @@ func file_events_eventspb_model_proto_rawDescGZIP() []byte {
 }
 
 var file_events_eventspb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_events_eventspb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_events_eventspb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_events_eventspb_model_proto_goTypes = []any{
 	(Verdict)(0),        // 0: covey.events.v1.Verdict
 	(State)(0),          // 1: covey.events.v1.State
@@ -3765,28 +3919,30 @@ var file_events_eventspb_model_proto_goTypes = []any{
 	(*Unsubscribe)(nil), // 21: covey.events.v1.Unsubscribe
 	(*Purge)(nil),       // 22: covey.events.v1.Purge
 	(*Redrive)(nil),     // 23: covey.events.v1.Redrive
-	(*Feed)(nil),        // 24: covey.events.v1.Feed
-	(*Trim)(nil),        // 25: covey.events.v1.Trim
-	(*Drop)(nil),        // 26: covey.events.v1.Drop
-	(*Forget)(nil),      // 27: covey.events.v1.Forget
-	(*Referrer)(nil),    // 28: covey.events.v1.Referrer
-	(*Txn)(nil),         // 29: covey.events.v1.Txn
-	(*Bounds)(nil),      // 30: covey.events.v1.Bounds
-	(*Outcome)(nil),     // 31: covey.events.v1.Outcome
-	(*QueueInfo)(nil),   // 32: covey.events.v1.QueueInfo
-	(*Hold)(nil),        // 33: covey.events.v1.Hold
-	(*Failing)(nil),     // 34: covey.events.v1.Failing
-	(*StreamInfo)(nil),  // 35: covey.events.v1.StreamInfo
-	(*Cursor)(nil),      // 36: covey.events.v1.Cursor
-	(*Stored)(nil),      // 37: covey.events.v1.Stored
-	nil,                 // 38: covey.events.v1.Message.AttributesEntry
-	nil,                 // 39: covey.events.v1.Txn.CauseEntry
-	(*Piece)(nil),       // 40: covey.events.v1.Piece
+	(*Span)(nil),        // 24: covey.events.v1.Span
+	(*Feed)(nil),        // 25: covey.events.v1.Feed
+	(*Trim)(nil),        // 26: covey.events.v1.Trim
+	(*Drop)(nil),        // 27: covey.events.v1.Drop
+	(*Forget)(nil),      // 28: covey.events.v1.Forget
+	(*Referrer)(nil),    // 29: covey.events.v1.Referrer
+	(*Txn)(nil),         // 30: covey.events.v1.Txn
+	(*Bounds)(nil),      // 31: covey.events.v1.Bounds
+	(*Outcome)(nil),     // 32: covey.events.v1.Outcome
+	(*Unblocked)(nil),   // 33: covey.events.v1.Unblocked
+	(*QueueInfo)(nil),   // 34: covey.events.v1.QueueInfo
+	(*Hold)(nil),        // 35: covey.events.v1.Hold
+	(*Failing)(nil),     // 36: covey.events.v1.Failing
+	(*StreamInfo)(nil),  // 37: covey.events.v1.StreamInfo
+	(*Cursor)(nil),      // 38: covey.events.v1.Cursor
+	(*Stored)(nil),      // 39: covey.events.v1.Stored
+	nil,                 // 40: covey.events.v1.Message.AttributesEntry
+	nil,                 // 41: covey.events.v1.Txn.CauseEntry
+	(*Piece)(nil),       // 42: covey.events.v1.Piece
 }
 var file_events_eventspb_model_proto_depIdxs = []int32{
-	38, // 0: covey.events.v1.Message.attributes:type_name -> covey.events.v1.Message.AttributesEntry
+	40, // 0: covey.events.v1.Message.attributes:type_name -> covey.events.v1.Message.AttributesEntry
 	5,  // 1: covey.events.v1.Message.kafka:type_name -> covey.events.v1.KafkaRecord
-	40, // 2: covey.events.v1.Message.pieces:type_name -> covey.events.v1.Piece
+	42, // 2: covey.events.v1.Message.pieces:type_name -> covey.events.v1.Piece
 	4,  // 3: covey.events.v1.Message.input:type_name -> covey.events.v1.ObjectName
 	4,  // 4: covey.events.v1.Message.output:type_name -> covey.events.v1.ObjectName
 	6,  // 5: covey.events.v1.KafkaRecord.headers:type_name -> covey.events.v1.KafkaHeader
@@ -3799,33 +3955,35 @@ var file_events_eventspb_model_proto_depIdxs = []int32{
 	17, // 12: covey.events.v1.Put.timer:type_name -> covey.events.v1.Timer
 	14, // 13: covey.events.v1.Change.old:type_name -> covey.events.v1.Item
 	14, // 14: covey.events.v1.Change.new:type_name -> covey.events.v1.Item
-	15, // 15: covey.events.v1.Txn.conditions:type_name -> covey.events.v1.Condition
-	10, // 16: covey.events.v1.Txn.settles:type_name -> covey.events.v1.Settle
-	16, // 17: covey.events.v1.Txn.puts:type_name -> covey.events.v1.Put
-	18, // 18: covey.events.v1.Txn.deletes:type_name -> covey.events.v1.Delete
-	7,  // 19: covey.events.v1.Txn.appends:type_name -> covey.events.v1.Append
-	20, // 20: covey.events.v1.Txn.subscribes:type_name -> covey.events.v1.Subscribe
-	21, // 21: covey.events.v1.Txn.unsubscribes:type_name -> covey.events.v1.Unsubscribe
-	22, // 22: covey.events.v1.Txn.purges:type_name -> covey.events.v1.Purge
-	23, // 23: covey.events.v1.Txn.redrives:type_name -> covey.events.v1.Redrive
-	26, // 24: covey.events.v1.Txn.drops:type_name -> covey.events.v1.Drop
-	27, // 25: covey.events.v1.Txn.forgets:type_name -> covey.events.v1.Forget
-	24, // 26: covey.events.v1.Txn.feeds:type_name -> covey.events.v1.Feed
-	25, // 27: covey.events.v1.Txn.trims:type_name -> covey.events.v1.Trim
-	39, // 28: covey.events.v1.Txn.cause:type_name -> covey.events.v1.Txn.CauseEntry
-	30, // 29: covey.events.v1.Txn.bounds:type_name -> covey.events.v1.Bounds
-	8,  // 30: covey.events.v1.Outcome.receipts:type_name -> covey.events.v1.Receipt
-	33, // 31: covey.events.v1.QueueInfo.hold:type_name -> covey.events.v1.Hold
-	34, // 32: covey.events.v1.QueueInfo.failing:type_name -> covey.events.v1.Failing
-	2,  // 33: covey.events.v1.Hold.reason:type_name -> covey.events.v1.Hold.Reason
-	36, // 34: covey.events.v1.StreamInfo.cursors:type_name -> covey.events.v1.Cursor
-	1,  // 35: covey.events.v1.Stored.state:type_name -> covey.events.v1.State
-	3,  // 36: covey.events.v1.Stored.message:type_name -> covey.events.v1.Message
-	37, // [37:37] is the sub-list for method output_type
-	37, // [37:37] is the sub-list for method input_type
-	37, // [37:37] is the sub-list for extension type_name
-	37, // [37:37] is the sub-list for extension extendee
-	0,  // [0:37] is the sub-list for field type_name
+	24, // 15: covey.events.v1.Redrive.span:type_name -> covey.events.v1.Span
+	15, // 16: covey.events.v1.Txn.conditions:type_name -> covey.events.v1.Condition
+	10, // 17: covey.events.v1.Txn.settles:type_name -> covey.events.v1.Settle
+	16, // 18: covey.events.v1.Txn.puts:type_name -> covey.events.v1.Put
+	18, // 19: covey.events.v1.Txn.deletes:type_name -> covey.events.v1.Delete
+	7,  // 20: covey.events.v1.Txn.appends:type_name -> covey.events.v1.Append
+	20, // 21: covey.events.v1.Txn.subscribes:type_name -> covey.events.v1.Subscribe
+	21, // 22: covey.events.v1.Txn.unsubscribes:type_name -> covey.events.v1.Unsubscribe
+	22, // 23: covey.events.v1.Txn.purges:type_name -> covey.events.v1.Purge
+	23, // 24: covey.events.v1.Txn.redrives:type_name -> covey.events.v1.Redrive
+	27, // 25: covey.events.v1.Txn.drops:type_name -> covey.events.v1.Drop
+	28, // 26: covey.events.v1.Txn.forgets:type_name -> covey.events.v1.Forget
+	25, // 27: covey.events.v1.Txn.feeds:type_name -> covey.events.v1.Feed
+	26, // 28: covey.events.v1.Txn.trims:type_name -> covey.events.v1.Trim
+	41, // 29: covey.events.v1.Txn.cause:type_name -> covey.events.v1.Txn.CauseEntry
+	31, // 30: covey.events.v1.Txn.bounds:type_name -> covey.events.v1.Bounds
+	8,  // 31: covey.events.v1.Outcome.receipts:type_name -> covey.events.v1.Receipt
+	33, // 32: covey.events.v1.Outcome.unblocked:type_name -> covey.events.v1.Unblocked
+	35, // 33: covey.events.v1.QueueInfo.hold:type_name -> covey.events.v1.Hold
+	36, // 34: covey.events.v1.QueueInfo.failing:type_name -> covey.events.v1.Failing
+	2,  // 35: covey.events.v1.Hold.reason:type_name -> covey.events.v1.Hold.Reason
+	38, // 36: covey.events.v1.StreamInfo.cursors:type_name -> covey.events.v1.Cursor
+	1,  // 37: covey.events.v1.Stored.state:type_name -> covey.events.v1.State
+	3,  // 38: covey.events.v1.Stored.message:type_name -> covey.events.v1.Message
+	39, // [39:39] is the sub-list for method output_type
+	39, // [39:39] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_events_eventspb_model_proto_init() }
@@ -3852,7 +4010,7 @@ func file_events_eventspb_model_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_events_eventspb_model_proto_rawDesc), len(file_events_eventspb_model_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   37,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

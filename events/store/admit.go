@@ -66,6 +66,11 @@ func (r rules) validate(txn *eventspb.Txn, envelopes []*storepb.Envelope) error 
 			return fmt.Errorf("delete %d: %w", i, err)
 		}
 	}
+	for i, d := range txn.GetRedrives() {
+		if span := d.GetSpan(); span != nil && (span.GetLimit() == 0 || span.GetLimit() > maxBulk) {
+			return fmt.Errorf("redrive %d: a step looks at 1 to %d messages", i, maxBulk)
+		}
+	}
 	for i, s := range txn.GetSubscribes() {
 		if err := r.validateNames(s.GetStream(), s.GetQueue()); err != nil {
 			return fmt.Errorf("subscribe %d: %w", i, err)

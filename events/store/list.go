@@ -89,14 +89,18 @@ func (w *writeTxn) removeMessage(s *storepb.MessageList, seq uint64, h *storepb.
 // addDue indexes a message's delivery time, if it has one.
 func (w *writeTxn) addDue(s *storepb.MessageList, seq uint64, ms int64) {
 	if ms > 0 {
-		w.put(due, dueKey(ms, s.GetId(), seq), emptyValue)
+		key := dueKey(ms, s.GetId(), seq)
+		w.put(due, key, emptyValue)
+		w.dueChanges = append(w.dueChanges, dueChange{key: key, added: true})
 		s.Timed++
 	}
 }
 
 func (w *writeTxn) removeDue(s *storepb.MessageList, seq uint64, ms int64) {
 	if ms > 0 {
-		w.remove(due, dueKey(ms, s.GetId(), seq))
+		key := dueKey(ms, s.GetId(), seq)
+		w.remove(due, key)
+		w.dueChanges = append(w.dueChanges, dueChange{key: key})
 		s.Timed--
 	}
 }

@@ -3,6 +3,8 @@ package store
 import (
 	"cmp"
 	"encoding/hex"
+	"math"
+	"slices"
 	"strings"
 
 	"github.com/covey-dev/covey/events"
@@ -88,11 +90,11 @@ func (w *writeTxn) postpone(s *storepb.MessageList, seq uint64, h *storepb.Heade
 	w.put(messages, seqKey(s.GetId(), seq), append(w.withHeader(h, len(msg)), msg...))
 }
 
-// purge removes messages and returns their count. A full purge replaces the list, so it
+// purge removes messages, and adds them to out. A full purge replaces the list, so it
 // touches only the messages that are kept.
-func (w *writeTxn) purge(p *eventspb.Purge) uint64 {
+func (w *writeTxn) purge(p *eventspb.Purge, out *eventspb.Outcome) {
 	if w.findQueue(p.GetQueue()) == nil {
-		return 0
+		return
 	}
 	q := w.queue(p.GetQueue())
 	list := q.GetWaiting()
@@ -101,13 +103,19 @@ func (w *writeTxn) purge(p *eventspb.Purge) uint64 {
 	}
 	before := list.GetCount()
 	if len(p.GetSeqs()) > 0 {
+		var keys []string
 		for _, seq := range p.GetSeqs() {
 			if h, _ := w.message(list.GetId(), seq); h != nil {
 				w.removeMessage(list, seq, h)
 				w.releasePayload(h)
+				keys = append(keys, h.GetKey())
 			}
 		}
-		return before - list.GetCount()
+		out.Moved += before - list.GetCount()
+		if !p.GetDead() {
+			unblock(out, p.GetQueue(), w.heads(list, keys))
+		}
+		return
 	}
 	fresh := w.newList(p.GetQueue(), p.GetDead())
 	for _, seq := range p.GetExcept() {
@@ -123,28 +131,41 @@ func (w *writeTxn) purge(p *eventspb.Purge) uint64 {
 	} else {
 		q.Waiting = fresh
 	}
-	return before - fresh.GetCount()
+	out.Moved += before - fresh.GetCount()
+}
+
+// heads returns the first message of each key that has one.
+func (w *writeTxn) heads(list *storepb.MessageList, keys []string) (seqs []uint64) {
+	slices.Sort(keys)
+	for _, key := range slices.Compact(keys) {
+		if seq, ok := w.head(list, key); ok && key != "" {
+			seqs = append(seqs, seq)
+		}
+	}
+	return seqs
+}
+
+func unblock(out *eventspb.Outcome, queue string, seqs []uint64) {
+	if len(seqs) > 0 {
+		out.Unblocked = append(out.Unblocked, &eventspb.Unblocked{Queue: queue, Seqs: seqs})
+	}
 }
 
 // redrive moves dead letters to the end of the queue. They get new sequence numbers so
 // that old leases cannot match them.
-func (w *writeTxn) redrive(r *eventspb.Redrive) uint64 {
+func (w *writeTxn) redrive(r *eventspb.Redrive, out *eventspb.Outcome) {
 	if w.findQueue(r.GetQueue()) == nil {
-		return 0
+		return
 	}
 	q := w.queue(r.GetQueue())
-	if ms := r.GetRetriesWithinMs(); ms > 0 {
-		return w.hastenRetries(q.GetWaiting(), ms)
+	if r.GetRetriesWithinMs() > 0 {
+		w.hastenRetries(q.GetWaiting(), r, out)
+		return
 	}
 	seqs := r.GetSeqs()
 	if len(seqs) == 0 {
-		w.each(messages, number(nil, q.GetDead().GetId()), nil, func(key, _ []byte) bool {
-			seq, _ := cutNumber(key[8:])
-			seqs = append(seqs, seq)
-			return len(seqs) < w.bounds.bulk
-		})
+		seqs = w.step(q.GetDead(), cmp.Or(r.GetSpan(), &eventspb.Span{Until: math.MaxUint64, Limit: uint32(w.bounds.bulk)}), out)
 	}
-	moved := uint64(0)
 	for _, seq := range seqs {
 		h, msg := w.message(q.GetDead().GetId(), seq)
 		if h == nil {
@@ -159,30 +180,61 @@ func (w *writeTxn) redrive(r *eventspb.Redrive) uint64 {
 		h.AcceptedMs = w.state.GetClockMs()
 		q.Last = w.next(q.GetLast())
 		w.addMessage(q.GetWaiting(), q.GetLast(), h, append(w.withHeader(h, len(msg)), msg...))
-		moved++
+		out.Moved++
 	}
-	return moved
+}
+
+// step returns the messages of a list that a span covers, and says in out where the next step begins.
+func (w *writeTxn) step(list *storepb.MessageList, span *eventspb.Span, out *eventspb.Outcome) (seqs []uint64) {
+	after := span.GetAfter()
+	w.each(messages, number(nil, list.GetId()), seqKey(list.GetId(), after+1), func(key, _ []byte) bool {
+		seq, _ := cutNumber(key[8:])
+		switch {
+		case seq > span.GetUntil():
+			return false
+		case len(seqs) == int(span.GetLimit()):
+			out.NextAfter = after
+			return false
+		}
+		seqs = append(seqs, seq)
+		after = seq
+		return true
+	})
+	return seqs
 }
 
 // hastenRetries makes the messages due that wait after a failure. Those that their sender has delayed stay.
-func (w *writeTxn) hastenRetries(list *storepb.MessageList, withinMs int64) uint64 {
+func (w *writeTxn) hastenRetries(list *storepb.MessageList, r *eventspb.Redrive, out *eventspb.Outcome) {
+	now := w.state.GetClockMs()
+	waits := func(h *storepb.Header) bool {
+		left := h.GetDueMs() - now
+		return h.GetReason() != "" && 0 < left && left <= r.GetRetriesWithinMs()
+	}
 	var seqs []uint64
-	for p := range w.dueWithin(w.state.GetClockMs(), withinMs) {
-		if p.messageList != list.GetId() {
-			continue
-		}
-		if h, _ := w.message(p.messageList, p.Seq); h.GetReason() != "" {
-			seqs = append(seqs, p.Seq)
-		}
-		if len(seqs) == w.bounds.bulk {
-			break
+	if r.GetSpan() != nil {
+		seqs = w.step(list, r.GetSpan(), out)
+	} else { // an entry that a build of format 2 has logged
+		for p := range w.dueWithin(now, r.GetRetriesWithinMs()) {
+			if p.messageList != list.GetId() {
+				continue
+			}
+			if h, _ := w.message(p.messageList, p.Seq); waits(h) {
+				seqs = append(seqs, p.Seq)
+			}
+			if len(seqs) == w.bounds.bulk {
+				break
+			}
 		}
 	}
+	var hastened []uint64
 	for _, seq := range seqs {
-		h, msg := w.message(list.GetId(), seq)
-		w.postpone(list, seq, h, msg, 0)
+		if h, msg := w.message(list.GetId(), seq); waits(h) {
+			w.postpone(list, seq, h, msg, 0)
+			hastened = append(hastened, seq)
+		}
 	}
-	return uint64(len(seqs))
+	out.Moved += uint64(len(hastened))
+	unblock(out, r.GetQueue(), hastened)
 }
 
 // dropQueue removes a queue and the subscriptions that feed it.

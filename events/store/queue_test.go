@@ -2,6 +2,7 @@ package store
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/covey-dev/covey/events"
@@ -122,5 +123,98 @@ func TestRecordOutlivesItsStreamWhileAQueueNeedsIt(t *testing.T) {
 		if key[:7] == "records" {
 			t.Errorf("%s is left", key)
 		}
+	}
+}
+
+func (l *fixture) counts(queue string, nowMs int64) (ready, delayed uint64) {
+	l.t.Helper()
+	info, err := l.Inspect(queue, nowMs)
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	return info.GetQueues()[0].GetReady(), info.GetQueues()[0].GetDelayed()
+}
+
+// fail puts messages, each of which has its attempt, into a backoff.
+func (l *fixture) fail(queue string, from, count uint64, attempt uint32, delayMs int64) {
+	l.t.Helper()
+	var txns []*eventspb.Txn
+	for seq := from; seq < from+count; seq++ {
+		s := settle(queue, seq, attempt, eventspb.Verdict_VERDICT_RETRY)
+		s.DelayMs = delayMs
+		txns = append(txns, &eventspb.Txn{Settles: []*eventspb.Settle{s}})
+	}
+	for _, res := range l.apply(txns...) {
+		if res.GetRefusal() != nil {
+			l.t.Fatal(res.GetRefusal())
+		}
+	}
+}
+
+func (l *fixture) enqueue(queue string, count int) {
+	l.t.Helper()
+	var txns []*eventspb.Txn
+	for i := range count {
+		txns = append(txns, &eventspb.Txn{Appends: []*eventspb.Append{to(queue, fmt.Sprint(queue, i))}})
+	}
+	l.apply(txns...)
+}
+
+func TestCountsAreExactHoweverManyAreDue(t *testing.T) {
+	t.Parallel()
+	const many = 3*dueStep + 1
+	l := newFixture(t)
+	l.enqueue("large", many)
+	l.enqueue("small", 50)
+	l.fail("large", 1, many, 1, 100)
+	l.fail("small", 1, 50, 1, 200)
+	want := func(queue string, afterMs int64, wantReady, wantDelayed uint64) {
+		t.Helper()
+		if ready, delayed := l.counts(queue, l.ms+afterMs); ready != wantReady || delayed != wantDelayed {
+			t.Errorf("after %d ms, %s has %d ready and %d delayed, want %d and %d", afterMs, queue, ready, delayed, wantReady, wantDelayed)
+		}
+	}
+	want("small", 0, 0, 50)
+	want("small", 300, 50, 0)
+	want("large", 300, many, 0)
+	want("small", 150, 0, 50) // a reader whose clock is behind
+	l.ms += 300
+	l.fail("small", 1, 10, 2, 5000)
+	l.do(&eventspb.Txn{Purges: []*eventspb.Purge{{Queue: "small", Seqs: []uint64{11, 12}}}})
+	want("small", 0, 38, 10)
+	l.do(&eventspb.Txn{Purges: []*eventspb.Purge{{Queue: "large"}}})
+	want("large", 0, 0, 0)
+}
+
+func TestStepsOfARetryFindEachMessageOnce(t *testing.T) {
+	t.Parallel()
+	l := newFixture(t)
+	l.enqueue("q", 25)
+	l.fail("q", 1, 25, 1, 60_000)
+	span := &eventspb.Span{Until: 25, Limit: 10}
+	var moved []uint64
+	for {
+		out := l.do(&eventspb.Txn{Redrives: []*eventspb.Redrive{{Queue: "q", RetriesWithinMs: 100_000, Span: span}}})
+		moved = append(moved, out.GetMoved())
+		l.fail("q", span.GetAfter()+1, out.GetMoved(), 2, 60_000) // they fail again before the next step
+		if span.After = out.GetNextAfter(); span.GetAfter() == 0 {
+			break
+		}
+	}
+	if !slices.Equal(moved, []uint64{10, 10, 5}) {
+		t.Errorf("the steps moved %v", moved)
+	}
+}
+
+func TestPurgeNamesTheMessagesThatItUnblocks(t *testing.T) {
+	t.Parallel()
+	l := newFixture(t)
+	for i, key := range []string{"a", "b", "a", "", "b", "c"} {
+		m := events.Encode(&eventspb.Message{Id: fmt.Sprint(i), Key: key})
+		l.do(&eventspb.Txn{Appends: []*eventspb.Append{{Queue: "q", Message: m}}})
+	}
+	out := l.do(&eventspb.Txn{Purges: []*eventspb.Purge{{Queue: "q", Seqs: []uint64{1, 4, 6}}}})
+	if got := out.GetUnblocked(); len(got) != 1 || !slices.Equal(got[0].GetSeqs(), []uint64{3}) {
+		t.Errorf("unblocked %v, want the second message of a", got)
 	}
 }

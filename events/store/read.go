@@ -38,7 +38,11 @@ type version struct {
 // publish shows the pending state to reads. It must precede the commit of that state.
 func (st *Store) publish() {
 	next := version{file: st.file, changes: st.pending.changes.Clone(), clockMs: st.pending.state.GetClockMs()}
+	st.due.mu.Lock()
 	st.setVisible(next)
+	st.due.applyLocked(st.pending.dueChanges)
+	st.due.mu.Unlock()
+	st.pending.dueChanges = nil
 	st.applied.Store(st.pending.state.GetApplied())
 }
 
@@ -52,6 +56,10 @@ func (st *Store) setVisible(next version) {
 func (st *Store) read(f func(v *view)) error {
 	st.reading.RLock()
 	defer st.reading.RUnlock()
+	return st.readLocked(f)
+}
+
+func (st *Store) readLocked(f func(v *view)) error {
 	v, err := st.beginRead()
 	if err != nil {
 		return err

@@ -119,15 +119,18 @@ func (st *Store) Find(prefix, id string) (found *eventspb.Stored, err error) {
 // Head returns the sequence number of the first live message with the given key. A
 // delivery of that key must start with it. The empty key yields the first barrier.
 func (st *Store) Head(queue, key string) (seq uint64, ok bool, err error) {
-	err = st.read(func(v *view) {
-		prefix := text(number(nil, v.queue(queue).GetWaiting().GetId()), key)
-		v.each(order, prefix, nil, func(key, _ []byte) bool {
-			seq, _ = cutNumber(key[len(prefix):])
-			ok = true
-			return false
-		})
-	})
+	err = st.read(func(v *view) { seq, ok = v.head(v.queue(queue).GetWaiting(), key) })
 	return seq, ok, err
+}
+
+func (v *view) head(list *storepb.MessageList, key string) (seq uint64, ok bool) {
+	prefix := text(number(nil, list.GetId()), key)
+	v.each(order, prefix, nil, func(key, _ []byte) bool {
+		seq, _ = cutNumber(key[len(prefix):])
+		ok = true
+		return false
+	})
+	return seq, ok
 }
 
 // Following returns the sequence numbers of up to limit live messages with the given key
@@ -281,27 +284,11 @@ func (st *Store) Browse(req *eventspb.BrowseRequest) (*eventspb.BrowseResponse, 
 	return res, err
 }
 
-// maxDueScan limits how many due messages Inspect counts.
-const maxDueScan = 10_000
-
 // Inspect describes the queues and streams whose names start with prefix. It reports
-// leased messages as ready, which the leader corrects. It scans only the delayed
-// messages that have become due; any beyond the first 10,000 are reported as still
-// delayed.
+// leased messages as ready, which the leader corrects.
 func (st *Store) Inspect(prefix string, nowMs int64) (*eventspb.InspectResponse, error) {
 	res := &eventspb.InspectResponse{}
-	err := st.read(func(v *view) {
-		nowDue := make(map[uint64]uint64)
-		seen := 0
-		v.each(due, nil, nil, func(key, _ []byte) bool {
-			p := duePoint(key)
-			seen++
-			if p.Ms > nowMs || seen > maxDueScan {
-				return false
-			}
-			nowDue[p.messageList]++
-			return true
-		})
+	err := st.readDue(nowMs, func(v *view, nowDue map[uint64]uint64) {
 		v.each(queues, []byte(prefix), nil, func(key, _ []byte) bool {
 			q := v.queue(string(key))
 			w := q.GetWaiting()

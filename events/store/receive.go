@@ -86,6 +86,7 @@ func (st *Store) Install(index uint64) error {
 	st.halted = nil
 	clear(st.hashes[:])
 	st.applied.Store(index)
+	defer st.due.reset()
 	if err := errors.Join(st.guard(st.redo), old.closeWhenUnused()); err != nil {
 		return fmt.Errorf("close previous event store: %w", err)
 	}

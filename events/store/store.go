@@ -45,6 +45,8 @@ type Store struct {
 	visibleMu sync.Mutex
 	visible   version // guarded by visibleMu
 
+	due dueCounts
+
 	mu       sync.Mutex // guards the fields below
 	halted   error
 	hashes   [hashesKept]stateHash
@@ -165,6 +167,7 @@ func (st *Store) redo() error {
 		return err
 	}
 	st.used.Store(st.file.used(st.pending.tx))
+	st.pending.dueChanges = nil // these entries have been published before
 	st.publish()
 	return nil
 }

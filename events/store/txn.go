@@ -79,10 +79,10 @@ func (w *writeTxn) run(txn *eventspb.Txn) *eventspb.Outcome {
 		w.unsubscribe(u)
 	}
 	for _, p := range txn.GetPurges() {
-		out.Moved += w.purge(p)
+		w.purge(p, out)
 	}
 	for _, r := range txn.GetRedrives() {
-		out.Moved += w.redrive(r)
+		w.redrive(r, out)
 	}
 	for _, drop := range txn.GetDrops() {
 		w.dropQueue(drop.GetQueue())

@@ -38,6 +38,8 @@ type writeTxn struct {
 	// envelopes describes the messages that the current Txn appends. check sets it for
 	// run.
 	envelopes []*storepb.Envelope
+	// dueChanges holds the changes of the due index since the last publish.
+	dueChanges []dueChange
 }
 
 // descriptorKey identifies a descriptor by bucket and name.

@@ -226,11 +226,11 @@ func (s *Messages) backlogOf(c *rest.Request) (string, error) {
 	}
 	// Messages can outlive their function.
 	queue := events.Name(kind, string(rest.AppOf(c.R)), events.Plain(name))
-	left, err := s.Events.Inspect(c.R.Context(), queue)
+	left, err := s.describeQueue(c, queue)
 	if err != nil {
-		return "", fmt.Errorf("look for the queue %s: %w", queue, err)
+		return "", err
 	}
-	if !slices.ContainsFunc(left.GetQueues(), func(q *eventspb.QueueInfo) bool { return q.GetQueue() == queue }) {
+	if left == nil {
 		return "", rest.NotFound("there is no queue " + string(kind) + "/" + name)
 	}
 	return queue, nil
@@ -292,62 +292,4 @@ func (s *Messages) storedOf(ctx context.Context, m *eventspb.Stored, room *pageB
 		out.NotBefore = time.UnixMilli(m.GetNotBeforeUnixMs()).UTC()
 	}
 	return out
-}
-
-// purge serves POST …/purge. It leaves messages that are in flight.
-func (s *Messages) purge(c *rest.Request) error {
-	return s.move(c, false, func(queue string, in *wire.Selection) *eventspb.Txn {
-		return &eventspb.Txn{Purges: []*eventspb.Purge{{Queue: queue, Seqs: in.Seqs, Dead: in.Dead}}}
-	})
-}
-
-// redrive serves POST …/redrive, which requeues dead letters.
-func (s *Messages) redrive(c *rest.Request) error {
-	return s.move(c, true, func(queue string, in *wire.Selection) *eventspb.Txn {
-		return &eventspb.Txn{Redrives: []*eventspb.Redrive{{Queue: queue, Seqs: in.Seqs}}}
-	})
-}
-
-// retry serves POST …/retry, which ends the backoff of failed messages.
-func (s *Messages) retry(c *rest.Request) error {
-	return s.move(c, false, func(queue string, _ *wire.Selection) *eventspb.Txn {
-		return &eventspb.Txn{Redrives: []*eventspb.Redrive{{Queue: queue, RetriesWithinMs: events.MaxBackoff.Milliseconds()}}}
-	})
-}
-
-// moveStep is the maximum number of messages that one transaction moves.
-const moveStep = 10_000
-
-// move repeats a transaction until it moves fewer than moveStep messages. Redriven
-// messages that fail again cannot keep the loop going, unless thousands do so in each
-// round. dead says that the transaction moves dead letters, whatever the selection.
-func (s *Messages) move(c *rest.Request, dead bool, txn func(queue string, in *wire.Selection) *eventspb.Txn) error {
-	var in wire.Selection
-	if err := c.Decode(&in); err != nil {
-		return err
-	}
-	queue, err := s.backlogOf(c)
-	if err != nil {
-		return err
-	}
-	purges := len(txn(queue, &in).GetPurges()) > 0
-	if selects := len(in.Seqs) > 0 || in.Dead; selects && !purges && !dead {
-		return rest.BadRequest("a retry applies to all messages that wait for one, so it takes no selection")
-	}
-	if kind, _, _, _ := events.Split(queue); kind.Durable() && !in.Dead && purges {
-		return rest.BadRequest("open executions need these messages; use `covey execution stop`")
-	}
-	var out wire.Moved
-	for {
-		result, err := s.Events.Commit(c.R.Context(), txn(queue, &in))
-		if err != nil {
-			return err
-		}
-		out.Moved += result.GetMoved()
-		c.AuditDetail(fmt.Sprintf("messages=%d dead=%t", out.Moved, in.Dead || dead))
-		if result.GetMoved() < moveStep || len(in.Seqs) > 0 {
-			break
-		}
-	}
-	return c.Reply(http.StatusOK, out)
 }

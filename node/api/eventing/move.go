@@ -1,0 +1,102 @@
+package eventing
+
+import (
+	"fmt"
+	"net/http"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// moveStep is how many messages one transaction of a retry or a redrive looks at. No other write is applied meanwhile.
+const moveStep = 1000
+
+// purge serves POST …/purge. It leaves messages that are in flight.
+func (s *Messages) purge(c *rest.Request) error {
+	queue, in, err := s.selection(c)
+	if err != nil {
+		return err
+	}
+	if kind, _, _, _ := events.Split(queue); kind.Durable() && !in.Dead {
+		return rest.BadRequest("open executions need these messages; use `covey execution stop`")
+	}
+	return s.move(c, in.Dead, &eventspb.Txn{Purges: []*eventspb.Purge{{Queue: queue, Seqs: in.Seqs, Dead: in.Dead}}}, nil)
+}
+
+// redrive serves POST …/redrive, which requeues dead letters.
+func (s *Messages) redrive(c *rest.Request) error {
+	queue, in, err := s.selection(c)
+	if err != nil {
+		return err
+	}
+	op := &eventspb.Redrive{Queue: queue, Seqs: in.Seqs}
+	if len(in.Seqs) == 0 {
+		info, err := s.describeQueue(c, queue)
+		if err != nil {
+			return err
+		}
+		if info.GetDead() > moveStep { // nodes of every build can apply a single step
+			op.Span = &eventspb.Span{Until: info.GetNewest(), Limit: moveStep}
+		}
+	}
+	return s.move(c, true, &eventspb.Txn{Redrives: []*eventspb.Redrive{op}}, op.GetSpan())
+}
+
+// retry serves POST …/retry, which ends the backoff of failed messages.
+func (s *Messages) retry(c *rest.Request) error {
+	queue, in, err := s.selection(c)
+	if err != nil {
+		return err
+	}
+	if len(in.Seqs) > 0 || in.Dead {
+		return rest.BadRequest("a retry applies to all messages that wait for one, so it takes no selection")
+	}
+	info, err := s.describeQueue(c, queue)
+	if err != nil {
+		return err
+	}
+	span := &eventspb.Span{Until: info.GetNewest(), Limit: moveStep}
+	op := &eventspb.Redrive{Queue: queue, RetriesWithinMs: events.MaxBackoff.Milliseconds(), Span: span}
+	return s.move(c, false, &eventspb.Txn{Redrives: []*eventspb.Redrive{op}}, span)
+}
+
+func (s *Messages) selection(c *rest.Request) (queue string, in wire.Selection, err error) {
+	if err = c.Decode(&in); err == nil {
+		queue, err = s.backlogOf(c)
+	}
+	return queue, in, err
+}
+
+// describeQueue returns nil for a queue that has never had a message.
+func (s *Messages) describeQueue(c *rest.Request, queue string) (*eventspb.QueueInfo, error) {
+	found, err := s.Events.Inspect(c.R.Context(), queue)
+	if err != nil {
+		return nil, fmt.Errorf("look for the queue %s: %w", events.Plain(queue), err)
+	}
+	for _, q := range found.GetQueues() {
+		if q.GetQueue() == queue {
+			return q, nil
+		}
+	}
+	return nil, nil
+}
+
+// move commits a transaction, and repeats it for each step of its span, which may be nil. The steps go by sequence number,
+// so none finds a message that an earlier one has moved, even if that has failed again meanwhile.
+func (s *Messages) move(c *rest.Request, dead bool, txn *eventspb.Txn, span *eventspb.Span) error {
+	var out wire.Moved
+	for {
+		result, err := s.Events.Commit(c.R.Context(), txn)
+		if err != nil {
+			return err
+		}
+		out.Moved += result.GetMoved()
+		c.AuditDetail(fmt.Sprintf("messages=%d dead=%t", out.Moved, dead))
+		if span == nil || result.GetNextAfter() == 0 {
+			return c.Reply(http.StatusOK, out)
+		}
+		span.After = result.GetNextAfter()
+	}
+}
