@@ -56,6 +56,8 @@ type messageLease struct {
 	placement      events.Placement
 	runner         *laneNode
 	telling, probe bool
+	// retry means that such a lease is for a message that has failed before.
+	retry bool
 	// counted means that the queue's window waits for the end of its call.
 	counted bool
 	ticket  window.Ticket
@@ -123,6 +125,7 @@ func (l *leaseManager) drop(c *messageLease) {
 	}
 	if c.runner != nil {
 		c.runner.leases--
+		c.queue.countBatch(c, -1)
 	}
 	if c.index >= 0 {
 		heap.Remove(&l.expiries, c.index)

@@ -2,9 +2,9 @@ package broker
 
 import (
 	"cmp"
+	"container/heap"
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"time"
 
@@ -56,7 +56,7 @@ func (l *leaseManager) lease(ctx context.Context, a *leaseRequest) ([]*eventspb.
 	wait := time.NewTimer(a.wait)
 	defer wait.Stop()
 	// The request is added even if ctx is done first, so it must be removed below.
-	if err := l.do(ctx, func() { l.requests = append(l.requests, a) }); errors.Is(err, errLeadershipLost) {
+	if err := l.do(ctx, func() { l.addRequest(a) }); errors.Is(err, errLeadershipLost) {
 		return nil, err
 	}
 	// Even with no wait time, the queues are checked once, because the removal is
@@ -92,6 +92,18 @@ func (l *leaseManager) lease(ctx context.Context, a *leaseRequest) ([]*eventspb.
 	}
 }
 
+// addRequest activates the queues that a request may serve, but the earlier ones could not.
+func (l *leaseManager) addRequest(a *leaseRequest) {
+	l.requests = append(l.requests, a)
+	if a.queue != "" {
+		return
+	}
+	l.activateAll(l.agenda.forRequest)
+	if l.askers[a.node] == nil && l.now().Sub(l.seen[a.node]) > presentFor {
+		l.activateAll(l.agenda.forNode)
+	}
+}
+
 // takeBack releases the leases granted to a caller that left before receiving them.
 func (l *leaseManager) takeBack(a *leaseRequest) {
 	select {
@@ -116,7 +128,6 @@ func (l *leaseManager) release(c *messageLease) {
 
 // serve grants what the waiting requests can take. It reports whether it must run again at once.
 func (l *leaseManager) serve(now time.Time) (early bool) {
-	l.placeIn = never
 	clear(l.askers)
 	shadowed := false
 	for _, a := range l.requests {
@@ -137,7 +148,10 @@ func (l *leaseManager) serve(now time.Time) (early bool) {
 			return false
 		}
 		a.reply <- a.got
-		early = early || shadowed
+		if shadowed {
+			l.activateAll(l.agenda.forRequest)
+			early = true
+		}
 		return true
 	})
 	return early && len(l.requests) > 0
@@ -168,33 +182,55 @@ func (l *leaseManager) serveNamed(now time.Time) (early bool) {
 
 // serveAny grants batches of served queues, each from the queue that has used the least processing time.
 func (l *leaseManager) serveAny(now time.Time) (early bool) {
-	var waiting []*queueState // they have messages, but no node for them
-	for len(l.askers) > 0 {
-		name, ok := l.shares.Least(maps.Keys(l.active), now)
-		if !ok {
+	var ranked rankHeap
+	var unfinished []*queueState // their scans go on in the next pass
+	for l.anyOpen() {
+		for q := range l.agenda.active { // an offer may have activated further ones
+			if !q.ranked {
+				q.ranked = true
+				heap.Push(&ranked, rankedQueue{q, l.shares.Weight(q.name, now)})
+			}
+		}
+		clear(l.agenda.active)
+		if len(ranked) == 0 {
 			break
 		}
-		q := l.active[name]
+		q := heap.Pop(&ranked).(rankedQueue).queueState
+		q.ranked = false
 		granted, more := l.offer(q, now)
-		if granted {
-			continue
-		}
-		early = early || more
-		delete(l.active, name) // any change that makes the queue deliverable reactivates it
-		if q.room() > 0 && q.mayHaveMessages() {
-			waiting = append(waiting, q)
+		delete(l.agenda.active, q) // the offer has seen what its own scan has found
+		switch {
+		case granted:
+			l.activate(q)
+		case more:
+			unfinished = append(unfinished, q)
 		}
 	}
-	for _, q := range waiting {
+	for _, r := range ranked {
+		r.ranked = false
+		l.activate(r.queueState)
+	}
+	for _, q := range unfinished {
 		l.activate(q)
 	}
-	return early
+	return len(unfinished) > 0
 }
 
-// offer grants one batch of a served queue, if a node suits one of its messages.
+// offer grants one batch of a served queue, if a node suits one of its messages. Otherwise it puts the queue on the
+// agenda, unless it is empty or full, or its scan has used up scanBudget.
 func (l *leaseManager) offer(q *queueState, now time.Time) (granted, early bool) {
+	if b := q.waitsFor; b != nil && b.line[0] != q && !q.policy.Mixed {
+		return false, false // all its messages have that rate
+	}
+	l.agenda.remove(q)
 	n := min(max(q.policy.Batch, 1), q.room())
-	if n <= 0 || !q.policy.Serve || !l.anyDemand(q) {
+	if n <= 0 || !q.policy.Serve || !q.mayHaveMessages() && q.barrier == 0 {
+		l.leaveLine(q)
+		return false, false
+	}
+	if !l.anyDemand(q) {
+		l.agenda.forRequest[q] = true
+		l.leaveLine(q)
 		return false, false
 	}
 	early = l.fill(q, n, now)
@@ -209,12 +245,22 @@ func (l *leaseManager) offer(q *queueState, now time.Time) (granted, early bool)
 		if len(q.ready) == 0 {
 			q.since = time.Time{}
 		}
+		l.leaveLine(q)
 		return false, early
 	}
 	if p := q.ready[i].Placement; !l.admits(q, p, l.candidates(q, p, now), now) {
 		return false, false
 	}
 	return l.grantBatch(q, i, a, min(n, a.remaining), now), early
+}
+
+func (l *leaseManager) anyOpen() bool {
+	for _, a := range l.askers {
+		if a.open() {
+			return true
+		}
+	}
+	return false
 }
 
 func (l *leaseManager) anyDemand(q *queueState) bool {
@@ -369,19 +415,9 @@ func (l *leaseManager) shouldWait(q *queueState, n int, now time.Time) bool {
 		q.since = now
 	}
 	if now.Before(q.since.Add(q.policy.Window)) {
-		l.batching[q.name] = q
+		l.agenda.wakeBy(q, q.since.Add(q.policy.Window))
 		return true
 	}
 	q.since = time.Time{}
 	return false
-}
-
-// closeWindows activates the queues whose batch window has elapsed.
-func (l *leaseManager) closeWindows(now time.Time) {
-	for name, q := range l.batching {
-		if !now.Before(q.since.Add(q.policy.Window)) {
-			delete(l.batching, name)
-			l.activate(q)
-		}
-	}
 }

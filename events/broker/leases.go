@@ -45,14 +45,11 @@ type leaseManager struct {
 	stopped bool
 
 	// Owned by run.
-	queues map[string]*queueState
-	// active holds the served queues that may have deliverable messages.
-	active   map[string]*queueState
+	queues   map[string]*queueState
+	agenda   agenda
 	shares   fairshare.Shares[string]
 	requests []*leaseRequest
 	expiries leaseHeap
-	// batching holds the queues with an open batch window.
-	batching map[string]*queueState
 	// due is the scan position among delayed messages, and next is when the next one
 	// becomes due.
 	due  store.DuePoint
@@ -70,8 +67,6 @@ type leaseManager struct {
 	// askers holds the requests for served queues during serve, by node. seen is when each node last had one.
 	askers map[string]*leaseRequest
 	seen   map[string]time.Time
-	// placeIn is when a message that no node has taken should be offered again.
-	placeIn time.Duration
 	// buckets enforces the functions' rates. began is when the term began.
 	buckets map[state.FunctionKey]*tokenBucket
 	began   time.Time
@@ -96,7 +91,7 @@ func newLeaseManager(l *leader) *leaseManager {
 		fleet: l.cfg.fleet, askers: map[string]*leaseRequest{}, seen: map[string]time.Time{}, buckets: map[state.FunctionKey]*tokenBucket{},
 		path: l.cfg.journal, wall: l.cfg.wall, fence: l.cfg.skip.FirstFence(l.cfg.term),
 		wake: make(chan struct{}, 1), done: make(chan struct{}),
-		queues: make(map[string]*queueState), active: make(map[string]*queueState), batching: make(map[string]*queueState),
+		queues: make(map[string]*queueState), agenda: newAgenda(),
 	}
 }
 
@@ -147,7 +142,7 @@ func (l *leaseManager) run(ctx context.Context) {
 		l.expire(now)
 		l.endQuarantine(now)
 		l.releaseDelayed(now)
-		l.closeWindows(now)
+		l.fireTimers(now)
 		l.forgetIdle(now)
 		early := l.serve(now)
 		timer.Reset(l.nextWake(now))
@@ -252,9 +247,13 @@ func (l *leaseManager) inFlight(yield func(*eventspb.Lease) bool) {
 // refresh reloads the policies. A policy change may have deleted queues, so it first forgets those.
 func (l *leaseManager) refresh() {
 	l.forgetDeleted()
+	for _, b := range l.buckets {
+		b.line = nil
+	}
 	for _, q := range l.queues {
 		q.policy = l.policy(q.name)
 		q.placeAgain()
+		q.waitsFor = nil // it may call another function now
 		l.activate(q)
 	}
 }
@@ -274,22 +273,15 @@ func (l *leaseManager) forgetDeleted() {
 	}
 	for name, q := range l.queues {
 		if !stored[name] && len(q.leases) == 0 && q.paused == 0 {
-			l.forgetQueue(name)
+			l.forgetQueue(q)
 		}
 	}
 }
 
-func (l *leaseManager) forgetQueue(name string) {
-	delete(l.queues, name)
-	delete(l.active, name)
-	delete(l.batching, name)
-}
-
-// activate marks a queue as possibly having deliverable messages.
-func (l *leaseManager) activate(q *queueState) {
-	if q.policy.Serve && l.queues[q.name] == q { // skip dropped queues
-		l.active[q.name] = q
-	}
+func (l *leaseManager) forgetQueue(q *queueState) {
+	delete(l.queues, q.name)
+	l.agenda.remove(q)
+	l.leaveLine(q)
 }
 
 // releaseDelayed rescans the delayed messages that have become due.
@@ -324,9 +316,12 @@ func (l *leaseManager) lookAhead() {
 	}
 }
 
-// nextWake returns the time until the next lease expiry, due message or batch deadline.
+// nextWake returns the time until the next lease expiry, due message or queue's timer.
 func (l *leaseManager) nextWake(now time.Time) time.Duration {
-	d := min(time.Hour, l.placeIn)
+	d := time.Hour
+	if timers := l.agenda.timers; len(timers) > 0 {
+		d = timers[0].wakeAt.Sub(now)
+	}
 	if len(l.expiries) > 0 {
 		d = min(d, l.expiries[0].until.Sub(now))
 	}
@@ -337,9 +332,6 @@ func (l *leaseManager) nextWake(now time.Time) time.Duration {
 	}
 	if l.next != 0 {
 		d = min(d, time.UnixMilli(l.next).Sub(now))
-	}
-	for _, q := range l.batching {
-		d = min(d, q.since.Add(q.policy.Window).Sub(now))
 	}
 	return max(d, time.Millisecond)
 }

@@ -18,6 +18,8 @@ const evenBurst = 50 * time.Millisecond
 type tokenBucket struct {
 	tokens float64
 	filled time.Time
+	// line holds the queues that wait for a token, which take turns.
+	line []*queueState
 }
 
 // wait returns how long it takes until the bucket has a token.
@@ -58,23 +60,22 @@ func (l *leaseManager) admits(q *queueState, p events.Placement, nodes []candida
 		}
 		if limit := q.window.Limit(now, q.load()); q.calls >= limit {
 			q.hold = hold{eventspb.Hold_REASON_WINDOW, float64(limit), now}
-			l.placeIn = min(l.placeIn, windowRetry)
+			l.agenda.wakeBy(q, now.Add(slotsRetry / 4))
+			l.leaveLine(q)
 			return false
 		}
 	}
-	if p.Rate.PerSecond == 0 {
-		return true
+	if p.Rate.PerSecond > 0 {
+		b := l.bucket(q, p.Rate)
+		if wait := b.wait(p.Rate, now); wait > 0 {
+			q.hold = hold{eventspb.Hold_REASON_RATE, p.Rate.PerSecond, now}
+			l.joinLine(q, b, min(wait, slotsRetry), now) // the rate may be raised meanwhile
+			return false
+		}
 	}
-	wait := l.bucket(q, p.Rate).wait(p.Rate, now)
-	if wait > 0 {
-		q.hold = hold{eventspb.Hold_REASON_RATE, p.Rate.PerSecond, now}
-		l.placeIn = min(l.placeIn, wait, slotsRetry)
-	}
-	return wait == 0
+	l.leaveLine(q)
+	return true
 }
-
-// windowRetry is how often a full window is asked again, because it also grows with time.
-const windowRetry = 250 * time.Millisecond
 
 func (l *leaseManager) cpus(node string) int {
 	if l.fleet == nil {
@@ -113,7 +114,11 @@ func (l *leaseManager) endCall(c *messageLease, s *eventspb.Settle) {
 	if r := c.placement.Rate; r.PerSecond > 0 {
 		// Splitting a batch makes fewer than two calls for each message. A false report's debt would outlast its node.
 		most := 2 * max(q.policy.Batch, 1)
-		l.bucket(q, r).tokens -= float64(min(max(int(s.GetExtraCalls()), -1), most))
+		b := l.bucket(q, r)
+		b.tokens -= float64(min(max(int(s.GetExtraCalls()), -1), most))
+		if s.GetExtraCalls() < 0 && len(b.line) > 0 {
+			l.activate(b.line[0])
+		}
 	}
 	if !c.counted {
 		return
@@ -151,7 +156,7 @@ func (q *queueState) describeHold(now time.Time) *eventspb.Hold {
 		return &eventspb.Hold{Reason: eventspb.Hold_REASON_PAUSED}
 	case q.policy.MaxInFlight > 0 && len(q.leases) >= q.policy.MaxInFlight:
 		return &eventspb.Hold{Reason: eventspb.Hold_REASON_MAX_IN_FLIGHT, Limit: float64(q.policy.MaxInFlight)}
-	case now.Sub(q.hold.at) > 2*slotsRetry:
+	case q.waitsFor == nil && now.Sub(q.hold.at) > 2*slotsRetry:
 		return &eventspb.Hold{}
 	}
 	base, latest := q.window.Base()

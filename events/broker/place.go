@@ -54,6 +54,8 @@ type lane struct {
 	// ready counts the version's messages in queueState.ready. parked holds further ones that the scan has passed.
 	ready  int
 	parked seqHeap
+	// retries holds the version's deliverable messages that have failed before. See retries.go.
+	retries seqHeap
 	// nodes holds those that have had a lease.
 	nodes    map[string]*laneNode
 	outliers outlier.Detector[string]
@@ -110,11 +112,13 @@ func (l *leaseManager) locate(r *readyMessage) {
 	}
 }
 
-// match returns the index of a ready message, and the request that gets it. The request is nil if there is none.
+// match returns the index of a ready message, and the request that gets it. If there is none, it returns nil, and puts the queue on the agenda.
 // Messages go first to the nodes that suit them best, so that a backlog, in which all have waited, finds those too.
 func (l *leaseManager) match(q *queueState, now time.Time) (int, *leaseRequest) {
 	var version state.VersionKey
 	var nodes []candidate
+	soonest := slotsRetry
+	runnable := false
 	for _, patient := range [...]bool{true, false} {
 		for i, r := range q.ready {
 			if nodes == nil || r.Version != version {
@@ -133,9 +137,19 @@ func (l *leaseManager) match(q *queueState, now time.Time) (int, *leaseRequest) 
 				return i, l.askers[nodes[chosen].node]
 			}
 			if !patient {
-				l.placeIn = min(l.placeIn, wait, slotsRetry)
+				soonest = min(soonest, wait)
+				runnable = runnable || len(nodes) > 0
 			}
 		}
+	}
+	if len(q.ready) == 0 {
+		return 0, nil
+	}
+	l.agenda.wakeBy(q, now.Add(soonest))
+	if runnable {
+		l.agenda.forRequest[q] = true
+	} else {
+		l.agenda.forNode[q] = true
 	}
 	return 0, nil
 }
@@ -190,6 +204,9 @@ func (l *leaseManager) placed(c *messageLease, r *readyMessage, now time.Time) {
 	c.runner = lane.nodes[c.node]
 	c.runner.leases++
 	c.runner.granted = now
+	c.retry = isRetry(r.Stored)
+	c.queue.countBatch(c, 1)
+	c.queue.retriedLast = c.retry
 	l.beginCall(c, now)
 	c.telling = r.GetFailedOn() == "" || r.GetFailedOn() == c.node
 	c.probe = lane.outliers.Ejected(c.node)
@@ -252,7 +269,9 @@ func (l *leaseManager) forgetIdle(now time.Time) {
 	}
 	l.forgotAt = now
 	maps.DeleteFunc(l.seen, func(_ string, seen time.Time) bool { return now.Sub(seen) > outlier.ListedFor })
-	maps.DeleteFunc(l.buckets, func(_ state.FunctionKey, b *tokenBucket) bool { return now.Sub(b.filled) > events.MaxBackoff })
+	maps.DeleteFunc(l.buckets, func(_ state.FunctionKey, b *tokenBucket) bool {
+		return len(b.line) == 0 && now.Sub(b.filled) > events.MaxBackoff
+	})
 	for _, q := range l.queues {
 		for version, lane := range q.lanes {
 			for node, own := range lane.nodes {
@@ -261,7 +280,7 @@ func (l *leaseManager) forgetIdle(now time.Time) {
 					lane.outliers.Forget(node)
 				}
 			}
-			if len(lane.nodes)+lane.ready+len(lane.parked) == 0 {
+			if len(lane.nodes)+lane.ready+len(lane.parked)+len(lane.retries) == 0 {
 				delete(q.lanes, version)
 			}
 		}

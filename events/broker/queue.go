@@ -63,6 +63,16 @@ type queueState struct {
 	calls, cpus int
 	timeout     time.Duration
 	hold        hold
+	// batches counts the leased batches, and retrying the retries among them. retriedLast means that the latest was one.
+	batches, retrying int
+	retriedLast       bool
+
+	// wakeAt is when the agenda activates the queue, or zero. waitsFor is the bucket in whose line it stands, or nil.
+	wakeAt     time.Time
+	timerIndex int
+	waitsFor   *tokenBucket
+	// ranked is set while serveAny has it in its heap.
+	ranked bool
 }
 
 // queue returns a queue's state, creating it if necessary.
@@ -97,6 +107,7 @@ func (l *leaseManager) restart(q *queueState) {
 	for _, lane := range q.lanes {
 		lane.ready = 0
 		lane.parked = nil
+		lane.retries = nil
 	}
 	q.barrier = l.firstBarrier(q.name)
 	if !l.recovered {
@@ -137,7 +148,7 @@ func (q *queueState) room() int {
 // mayHaveMessages reports whether the queue may be deliverable without a further change.
 func (q *queueState) mayHaveMessages() bool {
 	for _, lane := range q.lanes {
-		if len(lane.parked) > 0 {
+		if len(lane.parked)+len(lane.retries) > 0 {
 			return true
 		}
 	}
@@ -183,7 +194,8 @@ func (l *leaseManager) fill(q *queueState, n int, now time.Time) (early bool) {
 	}
 	for scanned := 0; !q.full(n); {
 		if scanned >= scanBudget {
-			return true
+			early = true
+			break
 		}
 		found := l.scan(q)
 		if len(found) == 0 && len(q.revisit) == 0 && !q.more {
@@ -191,12 +203,17 @@ func (l *leaseManager) fill(q *queueState, n int, now time.Time) (early bool) {
 		}
 		scanned += max(len(found), 1)
 		for _, s := range found {
-			if l.deliverable(q, s, now) {
-				l.addReady(q, s, q.placement(s))
+			if !l.deliverable(q, s, now) {
+				continue
+			}
+			if p := q.placement(s); q.policy.Serve && isRetry(s) {
+				heap.Push(&q.lane(p.Version).retries, s.GetSeq())
+			} else {
+				l.addReady(q, s, p)
 			}
 		}
 	}
-	return early
+	return l.readyRetries(q, now) || early
 }
 
 // widen looks behind the ready messages, of which no node takes any now. It reports whether it has found
@@ -216,12 +233,15 @@ func (l *leaseManager) widen(q *queueState, now time.Time) (found, early bool) {
 				continue
 			}
 			p := q.placement(s)
-			if lane := q.lane(p.Version); q.policy.Mixed && (lane.ready >= scanBatch || len(lane.parked) > 0) {
+			switch lane := q.lane(p.Version); {
+			case isRetry(s) && lane.ready > 0:
+				heap.Push(&lane.retries, s.GetSeq())
+			case q.policy.Mixed && (lane.ready >= scanBatch || len(lane.parked) > 0):
 				heap.Push(&lane.parked, s.GetSeq())
-				continue
+			default:
+				l.addReady(q, s, p)
+				found = true
 			}
-			l.addReady(q, s, p)
-			found = true
 		}
 	}
 	return found, false
@@ -258,8 +278,9 @@ func (l *leaseManager) addReady(q *queueState, s *eventspb.Stored, p events.Plac
 func (q *queueState) placeAgain() {
 	for _, lane := range q.lanes {
 		lane.ready = 0
-		q.revisit = append(q.revisit, lane.parked...)
+		q.revisit = append(append(q.revisit, lane.parked...), lane.retries...)
 		lane.parked = nil
+		lane.retries = nil
 	}
 	heap.Init(&q.revisit)
 	for _, r := range q.ready {

@@ -117,12 +117,15 @@ func (s *Shares[K]) Forget(now time.Time) {
 	}
 }
 
+// Weight returns what Least compares.
+func (s *Shares[K]) Weight(k K, now time.Time) float64 { return s.account(k, now).weight(0) }
+
 // Least returns the candidate with the lowest weight, or the first of equals. It
 // returns false if there are no candidates.
 func (s *Shares[K]) Least(candidates iter.Seq[K], now time.Time) (least K, ok bool) {
 	lowest := math.Inf(1)
 	for k := range candidates {
-		if w := s.account(k, now).weight(0); w < lowest {
+		if w := s.Weight(k, now); w < lowest {
 			least = k
 			lowest = w
 			ok = true
