@@ -60,7 +60,7 @@ func (l *leaseManager) admits(q *queueState, p events.Placement, nodes []candida
 		}
 		if limit := q.window.Limit(now, q.load()); q.calls >= limit {
 			q.hold = hold{eventspb.Hold_REASON_WINDOW, float64(limit), now}
-			l.agenda.wakeBy(q, now.Add(slotsRetry / 4))
+			l.agenda.wakeBy(q, now.Add(q.window.Recheck(now, q.load())))
 			l.leaveLine(q)
 			return false
 		}

@@ -27,6 +27,8 @@ type round struct {
 	held     float64
 	shortest float64
 	timeouts int
+	// failures counts the sample's calls that have failed. They leave it.
+	failures int
 	// succeeded also counts calls outside the sample, and cpu is their CPU time.
 	succeeded int
 	cpu       float64
@@ -44,6 +46,8 @@ func (m *moments) add(weight, x float64) {
 // result is what a round has measured.
 type result struct {
 	peak float64
+	// calls is the size of the sample, and failures how many further ones have failed.
+	calls, failures float64
 	// mean is the duration of a call, and margin twice its standard error.
 	mean, margin  float64
 	shortest, cpu float64
@@ -54,6 +58,8 @@ type result struct {
 
 func (r result) high() float64 { return r.mean + r.margin }
 func (r result) low() float64  { return max(r.mean-r.margin, r.shortest) }
+
+func (r result) failureShare() float64 { return r.failures / (r.calls + r.failures) }
 
 // join reports whether a call that begins is part of the sample.
 func (r *round) join(now time.Time, running int) bool {
@@ -79,6 +85,9 @@ func (r *round) end(now time.Time, running int, sampled bool, began time.Time, c
 	}
 	if sampled {
 		r.began.add(-1, began.Sub(r.start).Seconds())
+	}
+	if sampled && c.Outcome == Failed {
+		r.failures++
 	}
 	if sampled && c.timed() {
 		t := max(c.Ran, time.Microsecond).Seconds()
@@ -112,7 +121,8 @@ func (r *round) result(now time.Time) (result, bool) {
 		throughput = max(throughput, float64(r.peak)/mean)
 	}
 	return result{
-		peak: float64(r.peak), mean: mean, margin: 2 * math.Sqrt(max(squares/n-mean*mean, 0)/(n-1)), shortest: r.shortest,
+		peak: float64(r.peak), calls: n, failures: float64(r.failures),
+		mean: mean, margin: 2 * math.Sqrt(max(squares/n-mean*mean, 0)/(n-1)), shortest: r.shortest,
 		cpu: r.cpu / float64(max(r.succeeded, 1)), throughput: throughput, mostTimedOut: float64(2*r.timeouts) > r.took.n,
 	}, true
 }

@@ -1,8 +1,6 @@
 package window_test
 
 import (
-	"container/heap"
-	"fmt"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -12,126 +10,10 @@ import (
 	"github.com/covey-dev/covey/events/window"
 )
 
-const (
-	ms   = time.Millisecond
-	cpus = 6
-	// ceiling is the broker's limit for three nodes.
-	ceiling = 3072
-)
+const cpus = 6
 
-// workload is a backlog whose calls wait for a place in a pool, and then for their own duration.
-type workload struct {
-	calls   int
-	length  func(r *rand.Rand, i int) time.Duration
-	pool    func(now time.Duration) int // nil means no pool
-	timeout time.Duration
-}
-
-type call struct {
-	began, ends, length time.Duration
-	ticket              window.Ticket
-}
-
-type calls []*call
-
-func (h calls) Len() int           { return len(h) }
-func (h calls) Less(i, j int) bool { return h[i].ends < h[j].ends }
-func (h calls) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
-func (h *calls) Push(x any)        { *h = append(*h, x.(*call)) }
-func (h *calls) Pop() any {
-	last := (*h)[len(*h)-1]
-	*h = (*h)[:len(*h)-1]
-	return last
-}
-
-type report struct {
-	took, mean     time.Duration
-	timeouts, most int
-}
-
-func (r report) String() string {
-	return fmt.Sprintf("%.1f s, %d ms a call, %d timeouts, at most %d", r.took.Seconds(), r.mean.Milliseconds(), r.timeouts, r.most)
-}
-
-// run simulates the workload under a Window, or under a fixed limit if that is not 0.
-func (w workload) run(seed uint64, fixed int) (out report) {
-	r := rand.New(rand.NewPCG(seed, 1))
-	var (
-		win        window.Window
-		line, busy calls
-		durations  []time.Duration
-		now        time.Duration
-	)
-	clock := func() time.Time { return time.Unix(1e9, 0).Add(now) }
-	load := func() window.Load { return window.Load{Running: len(line) + len(busy), CPUs: cpus, Timeout: w.timeout} }
-	limit := func() int {
-		if fixed > 0 {
-			return fixed
-		}
-		return min(win.Limit(clock(), load()), ceiling)
-	}
-	for next := 0; len(durations) < w.calls; {
-		for ; next < w.calls && load().Running < limit(); next++ {
-			line = append(line, &call{began: now, length: w.length(r, next), ticket: win.Begin(clock(), load())})
-		}
-		out.most = max(out.most, load().Running)
-		for len(line) > 0 && (w.pool == nil || len(busy) < w.pool(now)) {
-			line[0].ends = max(min(now+line[0].length, line[0].began+w.timeout), now)
-			heap.Push(&busy, line[0])
-			line = line[1:]
-		}
-		if busy[0].ends > now+time.Second {
-			now += time.Second
-			continue
-		}
-		before := load()
-		c := heap.Pop(&busy).(*call)
-		now = c.ends
-		outcome := window.Succeeded
-		if now-c.began >= w.timeout {
-			outcome = window.TimedOut
-			out.timeouts++
-		}
-		win.End(clock(), before, c.ticket, window.Call{Outcome: outcome, Ran: now - c.began})
-		durations = append(durations, now-c.began)
-	}
-	out.took = now
-	for _, d := range durations {
-		out.mean += d / time.Duration(len(durations))
-	}
-	return out
-}
-
-func even(d time.Duration) func(*rand.Rand, int) time.Duration {
-	return func(r *rand.Rand, _ int) time.Duration { return time.Duration(float64(d) * (0.9 + 0.2*r.Float64())) }
-}
-
-func skewed(median time.Duration) func(*rand.Rand, int) time.Duration {
-	return func(r *rand.Rand, _ int) time.Duration {
-		return min(time.Duration(float64(median)*math.Exp(r.NormFloat64())), 15*time.Second)
-	}
-}
-
-func either(a, b time.Duration) func(*rand.Rand, int) time.Duration {
-	return func(r *rand.Rand, i int) time.Duration { return even([]time.Duration{a, b}[r.IntN(2)])(r, i) }
-}
-
-func then(a time.Duration, n int, b time.Duration) func(*rand.Rand, int) time.Duration {
-	return func(r *rand.Rand, i int) time.Duration {
-		if i < n {
-			return even(a)(r, i)
-		}
-		return even(b)(r, i)
-	}
-}
-
-func pool(first, after10s int) func(time.Duration) int {
-	return func(now time.Duration) int {
-		if now < 10*time.Second {
-			return first
-		}
-		return after10s
-	}
+func backlog(calls int, length func(*rand.Rand, int) time.Duration, pool func(time.Duration) int, timeout time.Duration) workload {
+	return workload{calls: calls, length: length, pool: pool, timeout: timeout}
 }
 
 // ratio is the median and the highest of several.
@@ -165,17 +47,17 @@ func TestAPoolStaysBusyAndNoCallTimesOut(t *testing.T) {
 		workload
 		best int // the fixed limit that one would choose by hand
 	}{
-		"1 place, 200 ms":      {workload{500, even(200 * ms), pool(1, 1), timeout}, 1},
-		"4 places, 200 ms":     {workload{700, even(200 * ms), pool(4, 4), 8 * time.Second}, 4},
-		"12 places, 200 ms":    {workload{4000, even(200 * ms), pool(12, 12), timeout}, 12},
-		"100 places, 20 ms":    {workload{100_000, even(20 * ms), pool(100, 100), timeout}, 100},
-		"24 places, skewed":    {workload{4000, skewed(200 * ms), pool(24, 24), timeout}, 24},
-		"24 places, two kinds": {workload{4000, either(10*ms, time.Second), pool(24, 24), timeout}, 24},
-		"4 places, 2 s":        {workload{500, even(2 * time.Second), pool(4, 4), timeout}, 4},
-		"10 places, 5 s":       {workload{500, even(5 * time.Second), pool(10, 10), timeout}, 10},
-		"100 places, 5 s":      {workload{5000, even(5 * time.Second), pool(100, 100), timeout}, 100},
-		"200 places, then 10":  {workload{20000, even(200 * ms), pool(200, 10), timeout}, 200},
-		"10 places, then 200":  {workload{30000, even(200 * ms), pool(10, 200), timeout}, 200},
+		"1 place, 200 ms":      {backlog(500, even(200*ms), pool(1, 1), timeout), 1},
+		"4 places, 200 ms":     {backlog(700, even(200*ms), pool(4, 4), 8*time.Second), 4},
+		"12 places, 200 ms":    {backlog(4000, even(200*ms), pool(12, 12), timeout), 12},
+		"100 places, 20 ms":    {backlog(100_000, even(20*ms), pool(100, 100), timeout), 100},
+		"24 places, skewed":    {backlog(4000, skewed(200*ms), pool(24, 24), timeout), 24},
+		"24 places, two kinds": {backlog(4000, either(10*ms, time.Second), pool(24, 24), timeout), 24},
+		"4 places, 2 s":        {backlog(500, even(2*time.Second), pool(4, 4), timeout), 4},
+		"10 places, 5 s":       {backlog(500, even(5*time.Second), pool(10, 10), timeout), 10},
+		"100 places, 5 s":      {backlog(5000, even(5*time.Second), pool(100, 100), timeout), 100},
+		"200 places, then 10":  {backlog(20000, even(200*ms), pool(200, 10), timeout), 200},
+		"10 places, then 200":  {backlog(30000, even(200*ms), pool(10, 200), timeout), 200},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -198,7 +80,7 @@ func TestNoCallTimesOutWhateverThePool(t *testing.T) {
 			if math.Ceil(first/float64(places))*1.1*length.Seconds() > timeout.Seconds() {
 				continue
 			}
-			if got := (workload{200 + 20*places, even(length), pool(places, places), timeout}).run(uint64(places), 0); got.timeouts > 0 {
+			if got := backlog(200+20*places, even(length), pool(places, places), timeout).run(uint64(places), 0); got.timeouts > 0 {
 				t.Errorf("%d places, calls of %v: %v", places, length, got)
 			}
 		}
@@ -209,14 +91,14 @@ func TestCallsThatOnlyWaitReachThousands(t *testing.T) {
 	t.Parallel()
 	const timeout = 30 * time.Second
 	for name, w := range map[string]workload{
-		"100 ms":             {50000, even(100 * ms), nil, timeout},
-		"skewed":             {50000, skewed(300 * ms), nil, timeout},
-		"10 ms, then 2 s":    {25000, then(10*ms, 5000, 2*time.Second), nil, timeout},
-		"10 ms or 2 s":       {20000, either(10*ms, 2*time.Second), nil, timeout},
-		"5 s":                {20000, even(5 * time.Second), nil, timeout},
-		"20 s of 30":         {20000, even(20 * time.Second), nil, timeout},
-		"10 min":             {10000, even(10 * time.Minute), nil, time.Hour},
-		"10 ms, then 10 min": {10000, then(10*ms, 50, 10*time.Minute), nil, time.Hour},
+		"100 ms":             backlog(50000, even(100*ms), nil, timeout),
+		"skewed":             backlog(50000, skewed(300*ms), nil, timeout),
+		"10 ms, then 2 s":    backlog(25000, then(10*ms, 5000, 2*time.Second), nil, timeout),
+		"10 ms or 2 s":       backlog(20000, either(10*ms, 2*time.Second), nil, timeout),
+		"5 s":                backlog(20000, even(5*time.Second), nil, timeout),
+		"20 s of 30":         backlog(20000, even(20*time.Second), nil, timeout),
+		"10 min":             backlog(10000, even(10*time.Minute), nil, time.Hour),
+		"10 ms, then 10 min": backlog(10000, then(10*ms, 50, 10*time.Minute), nil, time.Hour),
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -230,20 +112,20 @@ func TestCallsThatOnlyWaitReachThousands(t *testing.T) {
 
 func TestCallsThatHangShrinkTheWindowToTheCPUs(t *testing.T) {
 	t.Parallel()
-	w := workload{3000, then(200*ms, 2000, time.Hour), pool(50, 50), 10 * time.Second}
+	w := backlog(3000, then(200*ms, 2000, time.Hour), pool(50, 50), 10*time.Second)
 	// 1,000 calls that time out after 10 s would take 200 s on the pool's 50 places.
 	if got := w.run(1, 0); got.took < 1000/cpus*10*time.Second/2 {
 		t.Errorf("got %+v", got)
 	}
 }
 
-func TestCallsThatAreAboutToTimeOutGetNoCompany(t *testing.T) {
+func TestOnlyCallsWithALongTimeoutGetUnlimitedCompany(t *testing.T) {
 	t.Parallel()
-	var w window.Window
 	now := time.Unix(1e9, 0)
-	w.Begin(now, window.Load{CPUs: cpus})
-	for timeout, grows := range map[time.Duration]bool{30 * time.Second: false, time.Hour: true} {
-		if limit := w.Limit(now.Add(31*time.Second), window.Load{Running: 30, CPUs: cpus, Timeout: timeout}); limit > 30 != grows {
+	for timeout, unlimited := range map[time.Duration]bool{30 * time.Second: false, time.Hour: true} {
+		var w window.Window
+		w.Begin(now, window.Load{CPUs: cpus, Timeout: timeout})
+		if limit := w.Limit(now.Add(31*time.Second), window.Load{Running: 30, CPUs: cpus, Timeout: timeout}); limit > 60 != unlimited {
 			t.Errorf("with a timeout of %v, the limit is %d", timeout, limit)
 		}
 	}

@@ -1,0 +1,82 @@
+package window_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+	"time"
+)
+
+// each runs the workloads on a small and a larger cluster, with a few seeds.
+func each(t *testing.T, workloads map[string]workload, holds func(workload, report) bool) {
+	t.Parallel()
+	for name, w := range workloads {
+		for _, w.cpus = range []int{2, 6} {
+			t.Run(fmt.Sprintf("%s, %d CPUs", name, w.cpus), func(t *testing.T) {
+				for seed := range uint64(4) {
+					if got := w.run(seed, 0); !holds(w, got) {
+						t.Errorf("seed %d: %v", seed, got)
+					}
+				}
+			})
+		}
+	}
+}
+
+func TestHealthyEventsBeginSoonBehindSomeThatHang(t *testing.T) {
+	workloads := map[string]workload{}
+	for _, timeout := range []time.Duration{2 * time.Second, 5 * time.Second, 30 * time.Second, 5 * time.Minute} {
+		for _, before := range []int{0, 5, 50, 2000} {
+			for _, length := range []time.Duration{50 * ms, timeout / 10} {
+				workloads[fmt.Sprintf("after %d of %v, timeout %v", before, length, timeout)] = workload{
+					calls: before + 301, length: even(length), timeout: timeout, places: 150, bad: between(before, before+300), failsAfter: forever,
+				}
+			}
+		}
+	}
+	each(t, workloads, func(w workload, got report) bool {
+		return got.lastBegan-got.firstBad <= 3*w.timeout && got.timeouts == 0
+	})
+}
+
+func TestQueuesShareAPool(t *testing.T) {
+	const timeout = 30 * time.Second
+	each(t, map[string]workload{
+		"8 places, 200 ms":        {queues: 2, calls: 10_000, length: even(200 * ms), pool: pool(8, 8), timeout: timeout},
+		"8 places, short timeout": {queues: 2, calls: 7000, length: even(200 * ms), pool: pool(8, 8), timeout: 8 * time.Second},
+		"24 places, skewed":       {queues: 2, calls: 20_000, length: skewed(200 * ms), pool: pool(24, 24), timeout: timeout},
+		"100 places, 50 ms":       {queues: 2, calls: 50_000, length: even(50 * ms), pool: pool(100, 100), timeout: timeout},
+	}, func(_ workload, got report) bool {
+		return got.timeouts == 0 && got.busy >= 0.8 && got.mean <= 4*got.length
+	})
+}
+
+func TestNoCallTimesOutInAPoolOfManyQueues(t *testing.T) {
+	const timeout = 30 * time.Second
+	each(t, map[string]workload{
+		"two, 2 s":      {queues: 2, calls: 4000, length: even(2 * time.Second), pool: pool(20, 20), timeout: timeout},
+		"three, 500 ms": {queues: 3, calls: 8000, length: even(500 * ms), pool: pool(16, 16), timeout: timeout},
+		"eight, 200 ms": {queues: 8, calls: 12_000, length: even(200 * ms), pool: pool(32, 32), timeout: timeout},
+	}, func(_ workload, got report) bool { return got.timeouts == 0 && got.busy >= 0.8 })
+}
+
+func TestMostEventsWaitInsteadOfBeingRefused(t *testing.T) {
+	const timeout = 30 * time.Second
+	each(t, map[string]workload{
+		"10 places, 500 ms": {refuses: true, calls: 800, length: even(500 * ms), pool: pool(10, 10), timeout: timeout},
+		"10 places, 1 s":    {refuses: true, calls: 2000, length: even(time.Second), pool: pool(10, 10), timeout: timeout},
+		"20 places, 5 s":    {refuses: true, calls: 2000, length: even(5 * time.Second), pool: pool(20, 20), timeout: timeout},
+		"50 places, skewed": {refuses: true, calls: 20_000, length: skewed(100 * ms), pool: pool(50, 50), timeout: timeout},
+	}, func(w workload, got report) bool { return got.failed < w.calls*2/5 && got.busy >= 0.8 })
+}
+
+func TestInputsThatFailDoNotHoldOthersBack(t *testing.T) {
+	const timeout = 30 * time.Second
+	workloads := map[string]workload{}
+	for _, share := range []float64{0.1, 0.5, 0.9} {
+		bad := func(i int) bool { return rand.New(rand.NewPCG(uint64(i), 0)).Float64() < share }
+		workloads[fmt.Sprint(share, " fail")] = workload{calls: 10_000, length: even(200 * ms), timeout: timeout, bad: bad, failsAfter: 5 * ms}
+	}
+	workloads["a tenth hangs"] = workload{calls: 5000, length: even(50 * ms), timeout: timeout, bad: func(i int) bool { return i%10 == 3 }, failsAfter: forever}
+	each(t, workloads, func(_ workload, got report) bool { return got.took < timeout })
+}
