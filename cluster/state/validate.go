@@ -94,7 +94,8 @@ func WithDefaults(cfg *clusterpb.VersionConfig) *clusterpb.VersionConfig {
 	}
 	c.MemoryIsDefault = c.MemoryIsDefault || c.MemoryBytes == 0
 	c.TimeoutIsDefault = c.TimeoutIsDefault || c.TimeoutMs == 0
-	c.Pipefail = c.Runtime == runtimeinfo.Exec && strings.Contains(c.Command, "|")
+	runtime := runtimeinfo.Of(c.Runtime)
+	c.Pipefail = runtime.Native && runtime.Stdio && strings.Contains(c.Command, "|")
 	if c.Preload {
 		c.MemoryBytes = orDefault(c.MemoryBytes, PreloadMemory)
 		c.Concurrency = orDefault(c.Concurrency, PreloadConcurrency)

@@ -17,6 +17,9 @@ var core = []string{"cluster", "scheduler", "executor", "node/invoke"}
 // s3Client is exempt. S3's API is Covey's own design, and its clients take their keys from variables that begin with AWS_.
 const s3Client = "cluster/blob/s3store"
 
+// formatOne is exempt, because it reads what was stored before there were fields and traits for these things.
+const formatOne = "cluster/state/format1.go"
+
 // vendorWords are the names of other platforms and of their products. Each must be a whole word or a whole part of
 // a name, such as the second one of PutAwsSdk.
 var vendorWords = strings.Fields(`aws amazon amz arn boto boto3 cloudformation dynamo dynamodb eventbridge kinesis lambda sns sqs
@@ -50,7 +53,7 @@ func TestTheCoreNamesNoVendor(t *testing.T) {
 		files[strings.TrimPrefix(path, "../../")] = string(text)
 	}
 	for path, text := range files {
-		if within(path, s3Client) || !slices.ContainsFunc(core, func(folder string) bool { return within(path, folder) }) {
+		if within(path, s3Client) || path == formatOne || !slices.ContainsFunc(core, func(folder string) bool { return within(path, folder) }) {
 			continue
 		}
 		for _, found := range vendorsIn(text) {
@@ -104,7 +107,7 @@ func TestNoDecisionReadsAVersionsLabel(t *testing.T) {
 	t.Parallel()
 	lookup := regexp.MustCompile(`(?i)(cfg|config|spec|implied)(\(\))?\.(Labels|GetLabels\(\))\[`)
 	for _, s := range sources(t) {
-		if found := lookup.FindString(s.text); found != "" && !s.test() && !labelsOfNodes[s.path] {
+		if found := lookup.FindString(s.text); found != "" && !s.test() && !labelsOfNodes[s.path] && s.path != formatOne {
 			t.Errorf("%s has %s; add a field that says what must happen", s.path, found)
 		}
 	}

@@ -1,7 +1,6 @@
 package manifest
 
 import (
-	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -18,10 +17,13 @@ var (
 // CheckFileName returns an error if a folder to deploy has a file that seems meant as its manifest, but that no command reads.
 // A misspelled file beside the manifest is an error too, because its owner may be editing the wrong one.
 func CheckFileName(dir string) error {
-	if _, err := os.Stat(filepath.Join(dir, FileName)); err != nil {
-		return cmp.Or(refuseNames(dir, misspelling), refuseNames(dir, otherFormat))
+	if err := refuseNames(dir, misspelling); err != nil {
+		return err
 	}
-	return refuseNames(dir, misspelling)
+	if _, err := os.Stat(filepath.Join(dir, FileName)); err != nil {
+		return refuseNames(dir, otherFormat)
+	}
+	return nil
 }
 
 func refuseNames(dir string, wrong *regexp.Regexp) error {

@@ -82,6 +82,7 @@ func TestOlderClientKeepsNewerSettings(t *testing.T) {
 		{"BackupSchedule", "/v1/backup/schedule", identity.Recipient().String(), func(c *shop, value string) error {
 			return errOf(c.PutBackupSchedule(ctx, wire.BackupSchedule{
 				Destination: backups, Node: "node-1", EveryMS: 3_600_000, Keep: 1, Recipients: strings.Fields(value),
+				WithoutSecrets: c == s && value == "",
 			}))
 		}},
 	}
