@@ -399,10 +399,12 @@ type Trigger struct {
 	Batch    uint32 `protobuf:"varint,25,opt,name=batch,proto3" json:"batch,omitempty"`
 	WindowMs uint64 `protobuf:"varint,26,opt,name=window_ms,json=windowMs,proto3" json:"window_ms,omitempty"`
 	// Maximum events in flight across the cluster; 0 means unlimited.
-	MaxConcurrency uint32       `protobuf:"varint,27,opt,name=max_concurrency,json=maxConcurrency,proto3" json:"max_concurrency,omitempty"`
-	Retry          *Retry       `protobuf:"bytes,28,opt,name=retry,proto3" json:"retry,omitempty"`
-	OnSuccess      *Destination `protobuf:"bytes,29,opt,name=on_success,json=onSuccess,proto3" json:"on_success,omitempty"`
-	OnFailure      *Destination `protobuf:"bytes,30,opt,name=on_failure,json=onFailure,proto3" json:"on_failure,omitempty"`
+	MaxConcurrency uint32 `protobuf:"varint,27,opt,name=max_concurrency,json=maxConcurrency,proto3" json:"max_concurrency,omitempty"`
+	// If false, max_concurrency replaces the queue's window.
+	Adaptive  *bool        `protobuf:"varint,37,opt,name=adaptive,proto3,oneof" json:"adaptive,omitempty"`
+	Retry     *Retry       `protobuf:"bytes,28,opt,name=retry,proto3" json:"retry,omitempty"`
+	OnSuccess *Destination `protobuf:"bytes,29,opt,name=on_success,json=onSuccess,proto3" json:"on_success,omitempty"`
+	OnFailure *Destination `protobuf:"bytes,30,opt,name=on_failure,json=onFailure,proto3" json:"on_failure,omitempty"`
 	// JSON Schema for events. An invalid event is dead-lettered, or rejected if the
 	// caller is waiting for a response.
 	Schema string `protobuf:"bytes,31,opt,name=schema,proto3" json:"schema,omitempty"`
@@ -643,6 +645,13 @@ func (x *Trigger) GetMaxConcurrency() uint32 {
 		return x.MaxConcurrency
 	}
 	return 0
+}
+
+func (x *Trigger) GetAdaptive() bool {
+	if x != nil && x.Adaptive != nil {
+		return *x.Adaptive
+	}
+	return false
 }
 
 func (x *Trigger) GetRetry() *Retry {
@@ -2198,7 +2207,7 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\n" +
 	"read_units\x18\x01 \x01(\x03R\treadUnits\x12\x1f\n" +
 	"\vwrite_units\x18\x02 \x01(\x03R\n" +
-	"writeUnits\"\xd5\v\n" +
+	"writeUnits\"\x83\f\n" +
 	"\aTrigger\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
@@ -2223,7 +2232,8 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\x06format\x18\x18 \x01(\tR\x06format\x12\x14\n" +
 	"\x05batch\x18\x19 \x01(\rR\x05batch\x12\x1b\n" +
 	"\twindow_ms\x18\x1a \x01(\x04R\bwindowMs\x12'\n" +
-	"\x0fmax_concurrency\x18\x1b \x01(\rR\x0emaxConcurrency\x12-\n" +
+	"\x0fmax_concurrency\x18\x1b \x01(\rR\x0emaxConcurrency\x12\x1f\n" +
+	"\badaptive\x18% \x01(\bH\x01R\badaptive\x88\x01\x01\x12-\n" +
 	"\x05retry\x18\x1c \x01(\v2\x17.covey.cluster.v1.RetryR\x05retry\x12<\n" +
 	"\n" +
 	"on_success\x18\x1d \x01(\v2\x1d.covey.cluster.v1.DestinationR\tonSuccess\x12<\n" +
@@ -2246,7 +2256,8 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\abacklog\x18, \x01(\tR\abacklog\x12$\n" +
 	"\x0eresume_unix_ms\x18- \x01(\x03R\fresumeUnixMs\x12\x17\n" +
 	"\aby_hand\x18. \x01(\bR\x06byHandB\x06\n" +
-	"\x04from\"3\n" +
+	"\x04fromB\v\n" +
+	"\t_adaptive\"3\n" +
 	"\tSourceRef\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"\xb0\x01\n" +

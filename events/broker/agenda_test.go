@@ -38,11 +38,11 @@ func TestWaitingQueuesCostOtherEventsNothing(t *testing.T) {
 				}, takes(time.Millisecond))
 				p.runners[2] = runners
 				p.sendToEach(queues, 2)
-				time.Sleep(100 * time.Millisecond)
+				p.after(100 * time.Millisecond)
 				looks.Store(0)
 				for _, m := range numbered(1, 100) {
 					p.send(m)
-					time.Sleep(5 * time.Millisecond)
+					p.after(5 * time.Millisecond)
 				}
 				if ran, _ := p.after(0); len(ran) < 100 || looks.Load() >= queues {
 					p.Errorf("%d events ran, and the leader looked at waiting queues %d times", len(ran), looks.Load())

@@ -149,6 +149,14 @@ type hold struct {
 
 // describeHold says why the queue's ready messages wait.
 func (q *queueState) describeHold(now time.Time) *eventspb.Hold {
+	h := q.holdReason(now)
+	if h != nil {
+		h.HangingMs = q.window.Hanging(now, q.load()).Milliseconds()
+	}
+	return h
+}
+
+func (q *queueState) holdReason(now time.Time) *eventspb.Hold {
 	switch {
 	case !q.policy.Serve && q.policy.Place == nil:
 		return nil // its consumers ask for messages themselves

@@ -274,3 +274,18 @@ func TestAPatternDeadLettersJSONThatItCannotRead(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyAdaptiveFalseTurnsTheWindowOff(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	for adaptive, hasWindow := range map[*bool]bool{nil: true, new(true): true, new(false): false} {
+		s.trigger(state.QueueSource, func(t *clusterpb.Trigger) { t.MaxConcurrency, t.Adaptive = 50, adaptive })
+		p := s.policy("queue/shop/queue")
+		if timeout := p.Place(&eventspb.Stored{}).Timeout; timeout > 0 != hasWindow || p.MaxInFlight != 50 {
+			t.Errorf("want a window: %v; got a timeout of %v and a limit of %d", hasWindow, timeout, p.MaxInFlight)
+		}
+	}
+	if err := checkDelivery(&clusterpb.Trigger{Adaptive: new(false)}); err == nil {
+		t.Error("a fixed pool without a size was accepted")
+	}
+}

@@ -38,6 +38,9 @@ func (b *Bindings) placePolicy(view *state.View, t *clusterpb.Trigger, rule *dis
 				p.Timeout = max(p.Timeout, state.MapTimeout(b.view().App(app)))
 			}
 		}
+		if isFixedPool(t) {
+			p.Timeout = 0
+		}
 		p.Rate = b.rate(v)
 		return p
 	}

@@ -87,6 +87,7 @@ func deliverySettings(t *clusterpb.Trigger) setting.List {
 	t.Retry = r
 	return setting.List{
 		{Name: "maxConcurrency", Value: &t.MaxConcurrency, Min: 1, Max: 1_000_000, Help: "maximum number of events in progress across the cluster"},
+		{Name: "adaptive", Value: &t.Adaptive, Help: "let a window find out how many calls may run, which is the default; with false, maxConcurrency alone decides"},
 		{Name: "attempts", Value: &r.Attempts, Min: 1, Max: 1000, Help: "number of attempts before an event is dead-lettered; by default 12, but 3 for timeouts, crashes, jobs and schedules"},
 		{Name: "minBackoff", Value: duration(&r.MinBackoffMs), Default: "10s", Max: setting.Day, Help: "minimum delay before a retry"},
 		{Name: "maxBackoff", Value: duration(&r.MaxBackoffMs), Max: setting.Day, Help: "maximum delay before a retry; by default 1h, or 2m if attempts is set"},
@@ -96,6 +97,9 @@ func deliverySettings(t *clusterpb.Trigger) setting.List {
 		{Name: "deadLetter", Value: destinationValue(&t.DeadLetter), Help: "where failed events go instead of the trigger's own dead letters: queue/NAME or topic/NAME"},
 	}
 }
+
+// isFixedPool reports whether the trigger's maxConcurrency replaces its window.
+func isFixedPool(t *clusterpb.Trigger) bool { return t.Adaptive != nil && !t.GetAdaptive() }
 
 // checkDelivery checks the rules that involve several shared settings.
 func checkDelivery(t *clusterpb.Trigger) error {
@@ -119,6 +123,9 @@ func checkDelivery(t *clusterpb.Trigger) error {
 	}
 	if t.GetEnvelope() && t.GetFormat() != "auto" {
 		return fmt.Errorf("envelope replaces the format %s; remove one of them", t.GetFormat())
+	}
+	if isFixedPool(t) && t.GetMaxConcurrency() == 0 {
+		return errors.New("with adaptive false, only maxConcurrency limits the calls; set it")
 	}
 	if t.GetWindowMs() != 0 && t.GetBatch() < 2 {
 		return errors.New("a window has no effect on single events: set batch to 2 or more")

@@ -17,6 +17,8 @@ type hang struct {
 	// since is when that time began, or zero. grown is when lent has last grown.
 	since, grown time.Time
 	lent         int
+	// seen means that a call has timed out in that time. Until then, the calls may not even have begun on their nodes.
+	seen bool
 }
 
 // timeouts returns the duration of the hang, in timeouts.
@@ -30,7 +32,7 @@ func (h *hang) timeouts(now time.Time, l Load) float64 {
 // outage reports whether only one call for each CPU should run.
 func (h *hang) outage(now time.Time, l Load) bool {
 	n := int(h.timeouts(now, l))
-	return n >= lendFor && (n == lendFor || n&(n-1) != 0)
+	return h.seen && n >= lendFor && (n == lendFor || n&(n-1) != 0)
 }
 
 // grow lends further places if the limit is reached. usual is how long a call takes.
@@ -45,6 +47,7 @@ func (h *hang) grow(now time.Time, l Load, limit int, usual time.Duration) {
 
 // end records that a call has ended. l still counts it.
 func (h *hang) end(l Load, timedOut bool) {
+	h.seen = timedOut
 	switch {
 	case !timedOut:
 		h.since = time.Time{}

@@ -145,6 +145,14 @@ func (w *Window) Recheck(now time.Time, l Load) time.Duration {
 	return max(d, time.Millisecond)
 }
 
+// Hanging returns for how long calls have ended only by timing out, or 0 if that is less than their timeout.
+func (w *Window) Hanging(now time.Time, l Load) time.Duration {
+	if l.Running == 0 || !w.hang.seen || w.hang.timeouts(now, l) < 1 {
+		return 0
+	}
+	return now.Sub(w.hang.since)
+}
+
 // Base returns how long a call takes without a crowd, and how long the latest ones took. Both are 0 while unknown.
 func (w *Window) Base() (base, latest time.Duration) {
 	return seconds(w.base.seconds), seconds(w.last.mean)

@@ -144,3 +144,21 @@ func TestNewCPUsAreUsedAtOnce(t *testing.T) {
 		t.Errorf("the limit is %d for 64 CPUs", got)
 	}
 }
+
+func TestCallsHangOnlyOnceOneHasTimedOut(t *testing.T) {
+	t.Parallel()
+	var w window.Window
+	began := time.Unix(1e9, 0)
+	now := began.Add(time.Minute)
+	load := window.Load{Running: 3, CPUs: cpus, Timeout: 30 * time.Second}
+	ticket := w.Begin(began, load)
+	for _, step := range []struct {
+		outcome window.Outcome
+		want    time.Duration
+	}{{window.Returned, 0}, {window.TimedOut, time.Minute}, {window.Succeeded, 0}} {
+		w.End(now, load, ticket, window.Call{Outcome: step.outcome, Ran: time.Second})
+		if got := w.Hanging(now, load); got != step.want {
+			t.Errorf("after outcome %d, calls hang for %v", step.outcome, got)
+		}
+	}
+}

@@ -26,6 +26,8 @@ func (l List) Rows(spec any) (rows []Row) {
 		switch value := row.Value.(type) {
 		case *uint32:
 			row.Value = *value
+		case *bool:
+			row.Value = *value
 		case []string:
 			row.Value = strings.Join(value, ", ")
 		case map[string]string:

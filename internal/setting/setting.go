@@ -39,7 +39,7 @@ type Setting struct {
 	// Help is a lower-case phrase without a full stop.
 	Help string
 	// Value is a *string, *bool, *uint32, *float64, *[]string, *map[string]string, *Millis, *Bytes,
-	// *JSON or Text. Use **uint32 when 0 differs from "not set".
+	// *JSON or Text. Use **uint32 or **bool when 0 or false differs from "not set".
 	Value any
 	// Default is written as on the command line.
 	Default string
@@ -140,7 +140,7 @@ func (s Setting) Field() string {
 // Type names the type of the value for help texts.
 func (s Setting) Type() string {
 	switch s.Value.(type) {
-	case *bool:
+	case *bool, **bool:
 		return "bool"
 	case *uint32, **uint32:
 		return "int"
@@ -182,6 +182,9 @@ func (s Setting) Set(text string) (err error) {
 		if *v, err = strconv.ParseBool(text); err != nil {
 			return errors.New("must be true or false")
 		}
+	case **bool:
+		*v = new(bool)
+		return Setting{Value: *v}.Set(text)
 	case *uint32:
 		*v, err = parseCount(text)
 	case **uint32:

@@ -7229,6 +7229,9 @@ components:
     Trigger:
       description: Trigger binds a function to an event source.
       properties:
+        adaptive:
+          description: Let a window find out how many calls may run, which is the default; with false, maxConcurrency alone decides.
+          type: boolean
         app: {type: string}
         async: {description: Apply the settings to the function's asynchronous calls., type: boolean}
         attempts:
@@ -7436,6 +7439,9 @@ components:
     TriggerSpec:
       description: TriggerSpec holds the settings of a trigger. It must name exactly one event source. A zero field selects the default.
       properties:
+        adaptive:
+          description: Let a window find out how many calls may run, which is the default; with false, maxConcurrency alone decides.
+          type: boolean
         async: {description: Apply the settings to the function's asynchronous calls., type: boolean}
         attempts:
           description: Number of attempts before an event is dead-lettered; by default 12, but 3 for timeouts, crashes, jobs and schedules (at most 1000).

@@ -21,6 +21,8 @@ type TriggerSpec struct {
 	Format string `json:"format,omitempty" enum:"auto,raw,lambda,cloudevents,google"`
 	// Maximum number of events in progress across the cluster (at most 1000000).
 	MaxConcurrency uint32 `json:"max_concurrency,omitempty"`
+	// Let a window find out how many calls may run, which is the default; with false, maxConcurrency alone decides.
+	Adaptive *bool `json:"adaptive,omitempty"`
 	// Number of attempts before an event is dead-lettered; by default 12, but 3 for timeouts, crashes, jobs and schedules (at most 1000).
 	Attempts uint32 `json:"attempts,omitempty"`
 	// Minimum delay before a retry (default 10s; at most 24h).

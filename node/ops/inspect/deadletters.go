@@ -28,7 +28,8 @@ func (in *Inspector) inspectEvents(ctx context.Context) (alerts []wire.Alert, no
 	view := in.cluster.View()
 	notes = awaitingNotes(view, in.cluster, in.cfg.Triggers.DueCalls(view, found.GetQueues()))
 	notes = append(notes, uncheckedNotes(view, found)...)
-	return append(failingAlerts(view, found.GetQueues()), deadLetterAlerts(view, found.GetQueues())...), notes, found.GetStreams()
+	queues := found.GetQueues()
+	return slices.Concat(hangingAlerts(view, queues), failingAlerts(view, queues), deadLetterAlerts(view, queues)), notes, found.GetStreams()
 }
 
 func deadLetterAlerts(view *state.View, queues []*eventspb.QueueInfo) (alerts []wire.Alert) {
