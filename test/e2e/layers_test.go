@@ -57,7 +57,7 @@ func TestIntegrationClusterProvidesAWSSDKs(t *testing.T) {
 		_, err := covey("deploy", "f", python, "--no-check", "--data-dir", o.dir)
 		return err
 	})
-	const deploy = "deploy f %s --set startTimeout=1m --timeout 2m --runtime %s"
+	const deploy = "deploy f %s --yes --set startTimeout=1m --timeout 2m --runtime %s"
 	o.expect(false, "covey runtime aws-sdk install", deploy, python, "python")
 	o.expect(false, "covey runtime aws-sdk install", deploy, module, "lambda")
 

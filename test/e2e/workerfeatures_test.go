@@ -24,6 +24,9 @@ func TestIntegrationWorkerGetsWhatItsEngineHas(t *testing.T) {
 	p.c = newCluster(t, 3)
 	p.c.awaitHealthy(3, formTime)
 	p.expect(true, "", "runtime", "install", "workerd1", "--from", p.tools+"/workerd.tgz")
+	p.write("public/users.sqlite", "")
+	p.expect(false, "waive: ['ratelimit:LIMIT', 'publish:public/users.sqlite']", "deploy", "--allow-unauthenticated")
+	p.write(".coveyignore", "*.sqlite")
 	p.expect(true, "MAIL.send() will fail", "deploy", "--allow-unauthenticated")
 
 	p.answers(0, "/mail", nil, `200 "MAIL.send() failed, because Covey sends no mail; call the HTTP API of a mail provider instead"`)

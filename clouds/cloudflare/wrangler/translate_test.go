@@ -257,7 +257,7 @@ func triggersOf(out *Output) map[string]wire.TriggerSpec {
 }
 
 func TestUnknownSettingsMustBeWaived(t *testing.T) {
-	p := project{config: `"login": {}, "routes": [{"pattern": "a.example", "staff_only": true}, {"pattern": "b.example", "enabled": false}]`}
+	p := project{config: `"login": {}, "new_bindings": [], "routes": [{"pattern": "a.example", "staff_only": true}, {"pattern": "b.example", "enabled": false}]`}
 	if _, _, err := p.translate(t); err == nil || !strings.HasSuffix(err.Error(), "waive: ['key:login', 'key:staff_only']") {
 		t.Fatal(err)
 	}

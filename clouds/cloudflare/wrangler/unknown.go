@@ -34,6 +34,8 @@ func (t *translator) refuseUnknown(what string, object gjson.Result, known strin
 	for key := range strings.FieldsSeq(known) {
 		delete(unknown, key)
 	}
+	// A framework's build writes an empty list for each kind of binding that its Wrangler knows.
+	maps.DeleteFunc(unknown, func(_ string, value gjson.Result) bool { return value.IsArray() && len(value.Array()) == 0 })
 	for _, key := range slices.Sorted(maps.Keys(unknown)) {
 		t.hazards = append(t.hazards, manifest.Hazard{Name: "key:" + key, Reason: fmt.Sprintf(
 			"Covey does not understand %q in %s, and would ignore it; check that the Worker's protection does not depend on it", key, what)})
