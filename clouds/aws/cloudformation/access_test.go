@@ -2,6 +2,7 @@ package cloudformation
 
 import (
 	"encoding/json"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -133,9 +134,20 @@ func TestOpenRouteDoesNotTakeProtectedRequests(t *testing.T) {
 	}
 	expect(t, routes("/v/w/{p+}"), "some requests of the protected /v/{id}/s", "!auth: public")
 	expect(t, routes("/v/{p+}"), "auth: public")
-	skipped := routes("/v/{p+}")
-	skipped.Stacks[0].Skip = []string{"F.P"}
-	expect(t, skipped, "may now reach a more general route")
+	skipping := func(in Input, id string) Input {
+		in.Stacks[0].Skip = []string{id}
+		return in
+	}
+	expect(t, skipping(routes("/v/{p+}"), "F.P"), "protected GET /v/{id}/s, which covey.yaml skips", "!auth: public")
+	expect(t, skipping(routes("/w/{p+}"), "F.P"), "auth: public")
+	beside := func(other string) Input {
+		return skipping(project("t.yaml", oneFunction("Events: {O: {Type: Api, Properties: {Path: '/{p+}', Method: any}}}", "G: "+other)), "G")
+	}
+	const function = "{Type: AWS::Serverless::Function, Properties: {Events: {P: {Type: Api, Properties: {Path: /admin, Method: get%s}}}}}"
+	expect(t, beside(fmt.Sprintf(function, ", Auth: {Authorizer: AWS_IAM}")), "protected GET /admin, which covey.yaml skips", "!auth: public")
+	expect(t, beside(fmt.Sprintf(function, "")), "auth: public")
+	expect(t, beside("{Type: AWS::ApiGateway::Method, Properties: {HttpMethod: GET, ResourceId: elsewhere, AuthorizationType: AWS_IAM}}"), "!auth: public", "!refused")
+	expect(t, beside("{Type: AWS::ApiGatewayV2::Route, Properties: {RouteKey: GET /admin, AuthorizationType: JWT}}"), "protected GET /admin", "!auth: public")
 	const mock = "A: {Type: AWS::Serverless::Api, Properties: {StageName: p, DefinitionBody: {paths: {/admin: {get: {x-amazon-apigateway-auth: {type: AWS_IAM}}}}}}}"
 	expect(t, project("t.yaml", oneFunction("Events: {O: {Type: Api, Properties: {RestApiId: !Ref A, Path: '/{p+}', Method: get}}}", mock)),
 		"requests of the protected GET /admin, which is left out")

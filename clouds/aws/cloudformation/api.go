@@ -189,9 +189,12 @@ func (t *translator) addRoutes() {
 	for _, r := range t.shields {
 		t.applyShield(r)
 	}
+	skipped := t.skippedRoutes()
 	for _, a := range t.apis {
 		if a.socket != nil {
 			t.addDispatcher(a)
+		} else {
+			t.closeAroundSkipped(a, skipped)
 		}
 		for _, e := range a.endpoints {
 			if e.backend == nil {

@@ -174,8 +174,6 @@ func (t *translator) connectFunction(r *resource) {
 	for _, event := range p.get("Events").entries() {
 		if !t.skips(r.id+"."+event.key, event) {
 			t.event(f, event)
-		} else if strings.HasSuffix(event.child("Type").peek(), "Api") {
-			t.note(Differs, event, "its requests may now reach a more general route, without this one's protection; check the routes")
 		}
 	}
 	if url := p.get("FunctionUrlConfig"); url != nil {

@@ -73,6 +73,8 @@ type translator struct {
 	importedLayers []*resource
 	// stored holds the secrets and parameters of the templates.
 	stored []*resource
+	// current is the resource that a pass is translating.
+	current *resource
 	// shields holds the resources that are left out, but may protect an API.
 	shields  []*resource
 	sources  map[string]*mapping
@@ -171,6 +173,7 @@ func (t *translator) translate(all []kind) {
 		for i := range all {
 			for _, r := range resources {
 				if do := pass(&all[i]); r.kind == &all[i] && do != nil && t.spend(nodeCost) {
+					t.current = r
 					do(t, r)
 				}
 			}

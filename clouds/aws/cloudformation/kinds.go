@@ -269,7 +269,7 @@ func apiKinds() []kind {
 			shape: shape{ignored: "RestApiId ApiId Name Description ContentType Schema.**"},
 		},
 		{
-			types: "AWS::ApiGateway::RequestValidator", summary: "the same; a required parameter is reported",
+			types: "AWS::ApiGateway::RequestValidator", summary: "the same; a check that no route can make, such as for a required parameter, is refused until you waive it",
 			shape: shape{ignored: "RestApiId Name ValidateRequestBody ValidateRequestParameters"},
 		},
 		{

@@ -37,6 +37,7 @@ func (t *translator) openAPI(r *resource, document *node) {
 		return
 	}
 	a := r.api
+	t.openAPIValidator(document)
 	t.settle(document, openAPIShape())
 	t.apiPolicy(a, document.get(extension+"policy"), "Statement")
 	a.setKeySource(document.get(extension + "api-key-source"))
@@ -85,6 +86,7 @@ func (t *translator) operation(a *api, e *endpoint, n *node) {
 	default:
 		e.backend = t.mappedBackend(a, e.label(), integration, n)
 	}
+	t.openAPIValidator(n)
 	t.settle(n, operationShape())
 }
 

@@ -3,6 +3,7 @@ package cloudformation
 import (
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"strings"
 
 	"github.com/covey-dev/covey/events/schema"
@@ -12,6 +13,22 @@ import (
 
 // modelDraft is the version of JSON Schema in which API Gateway reads every model.
 const modelDraft = "http://json-schema.org/draft-04/schema#"
+
+// dropValidation reports a check that a route cannot make. The handler may rely on it, so the owner must waive it.
+func (t *translator) dropValidation(n *node, format string, args ...any) {
+	if names := t.current.unwaived(n); names != nil {
+		t.refuse(n, "%s %s", fmt.Sprintf(format, args...), howToWaive(names))
+		return
+	}
+	t.leaveOut(n, format, args...)
+}
+
+// openAPIValidator reports the validator of an OpenAPI document or operation.
+func (t *translator) openAPIValidator(n *node) {
+	if name := n.child(extension + "request-validator"); name != nil {
+		t.dropValidation(name, "%s", noValidation)
+	}
+}
 
 // requestModel reads the RequestModel among the properties p of a SAM event. It names one of the API's Models.
 func (t *translator) requestModel(a *api, e *endpoint, p *node) {
@@ -33,7 +50,7 @@ func (t *translator) requestModel(a *api, e *endpoint, p *node) {
 // requiredParameter reports a parameter that API Gateway insists on. A route needs those of its path anyway.
 func (t *translator) requiredParameter(n *node) {
 	if !strings.HasPrefix(n.key, "method.request.path.") {
-		t.leaveOut(n, "the handler now gets requests without this parameter too; check it there")
+		t.dropValidation(n, "the handler now gets requests without this parameter too; check it there")
 	}
 }
 
@@ -45,7 +62,7 @@ func (t *translator) requestValidator(e *endpoint, p *node) {
 	}
 	validator := id.referent()
 	if validator == nil || validator.kind == nil || validator.typeName != "AWS::ApiGateway::RequestValidator" {
-		t.leaveOut(id, "its validator is not in the imported templates, so "+noValidation)
+		t.dropValidation(id, "its validator is not in the imported templates, so "+noValidation)
 		return
 	}
 	if validator.properties.get("ValidateRequestParameters").flag(false) {
@@ -64,7 +81,7 @@ func (t *translator) requestValidator(e *endpoint, p *node) {
 		if name == forJSON {
 			t.useModel(e, name, modelNamed(p.get("RestApiId").referent(), name))
 		} else {
-			t.leaveOut(name, "a route has one schema, for JSON; check other bodies in the handler")
+			t.dropValidation(name, "a route has one schema, for JSON; check other bodies in the handler")
 		}
 	}
 }
@@ -98,7 +115,7 @@ func (t *translator) useModel(e *endpoint, at, model *node) {
 func (t *translator) schemaOf(at, model *node) object {
 	model = model.document()
 	if !model.is(mapForm) {
-		t.leaveOut(at, "its model is not in the imported templates, so "+noValidation)
+		t.dropValidation(at, "its model is not in the imported templates, so "+noValidation)
 		return nil
 	}
 	for n := range model.scalars() {
@@ -106,7 +123,7 @@ func (t *translator) schemaOf(at, model *node) object {
 			return nil
 		}
 		if hasHole(n.value) {
-			t.leaveOut(at, "its model contains a reference, so "+noValidation)
+			t.dropValidation(at, "its model contains a reference, so "+noValidation)
 			return nil
 		}
 	}
@@ -117,7 +134,7 @@ func (t *translator) schemaOf(at, model *node) object {
 		err = schema.Check(string(text))
 	}
 	if err != nil {
-		t.leaveOut(at, "Covey cannot use its model (%v), so "+noValidation, err)
+		t.dropValidation(at, "Covey cannot use its model (%v), so "+noValidation, err)
 		return nil
 	}
 	return document

@@ -1,6 +1,11 @@
 package cloudformation
 
-import "testing"
+import (
+	"fmt"
+	"regexp"
+	"testing"
+	"testing/fstest"
+)
 
 func TestModelsBecomeSchemas(t *testing.T) {
 	t.Parallel()
@@ -37,4 +42,29 @@ func TestModelsBecomeSchemas(t *testing.T) {
 	expect(t, method(body, "RequestValidatorId: !Ref M, RequestModels: {application/json: !Ref M}"), "!schema: {", "gets invalid requests")
 	expect(t, method(parameters, "RequestValidatorId: !Ref V, RequestModels: {application/json: !Ref M}"), "!schema: {", "!left-out")
 	expect(t, method(parameters, "RequestValidatorId: !Ref V, RequestParameters: {method.request.header.a: true}"), "without this parameter")
+}
+
+func TestValidationThatNoRouteCanDoIsRefusedUntilWaived(t *testing.T) {
+	t.Parallel()
+	const event = "Events: {E: {Type: Api, Properties: {RestApiId: !Ref A, Path: /a, Method: post%s}}}"
+	const validator = "x-amazon-apigateway-request-validator: all"
+	api := func(ofEvent, ofAPI string) Input {
+		in := project("t.yaml", oneFunction(fmt.Sprintf(event, ofEvent), "A: {Type: AWS::Serverless::Api, Properties: {StageName: p, "+ofAPI+"}}"))
+		in.Project.(fstest.MapFS)["api.yaml"] = &fstest.MapFile{Data: []byte("{" + validator + ", paths: {}}")}
+		return in
+	}
+	for _, in := range []Input{
+		api(", RequestModel: {Model: M, ValidateBody: true}", "Models: {M: {$ref: 'https://example.com/m'}}"),
+		api(", RequestModel: {Model: M, ValidateParameters: true}, RequestParameters: [{method.request.header.b: {Required: true}}]", ""),
+		api("", "DefinitionBody: {paths: {/a: {post: {"+validator+"}}}}"),
+		api("", `DefinitionBody: '{"x-amazon-apigateway-request-validator": "all"}'`),
+		api("", "DefinitionUri: api.yaml"),
+		api("", "DefinitionBody: {'Fn::Transform': {Name: AWS::Include, Parameters: {Location: api.yaml}}}"),
+	} {
+		expect(t, in, "refused", "--waive ")
+		for _, name := range regexp.MustCompile(`--waive ([^ )]+)`).FindAllStringSubmatch(transcript(Import(in)), -1) {
+			in.Stacks[0].Waive = append(in.Stacks[0].Waive, name[1])
+		}
+		expect(t, in, "!refused", "left-out", "auth: public")
+	}
 }
