@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,9 +23,16 @@ import (
 const envStages = "COVEY_STAGES"
 
 // pipelinePrelude precedes the functions. _covey_report takes a status, the stage's number, and a status to forgive.
+//
+// Programs such as Python and curl ignore SIGPIPE, and fail instead. So a stage that may have stopped reading early calls
+// _covey_unread with the number of the stage before it. If that has further output, its status does not matter.
 const pipelinePrelude = `_covey_return() { return "$1"; }
 _covey_report() { if [ "$1" = "$3" ]; then echo "_covey_stage_$2=0"; else echo "_covey_stage_$2=$1"; fi; }
+_covey_unread() { case $(LC_ALL=C dd bs=1 count=1 2>&1 >/dev/null) in 1+0*) echo "_covey_unread_$1=1";; esac; }
 `
+
+// readsPart matches the programs that may succeed without reading all of their input.
+var readsPart = regexp.MustCompile(`^(head|read|sed|rg|.*grep|.*awk)$`)
 
 const (
 	statusBrokenPipe = 128 + 13
@@ -147,10 +155,10 @@ func pipelineFunction(name string, stages []*syntax.Stmt, first int, reports, st
 		if i == len(stages)-1 {
 			forgiven = 0
 		}
-		commands = append(commands, fmt.Sprintf("(trap '_covey_report \"$?\" %d %d >&%s' EXIT; (_covey_return \"$_covey_before\" && :\n%s\n) %[3]s>&- %[5]s>&-; exit)",
-			n, forgiven, reports, printShell(s), stdout))
-		unreported = append(unreported, fmt.Sprintf("_covey_stage_%d=%d", n, statusKilled))
-		status = fmt.Sprintf("_covey_stage_%d ? _covey_stage_%[1]d : (%s)", n, status)
+		commands = append(commands, fmt.Sprintf("(trap '{ set -- \"$?\"; _covey_report \"$1\" %d %d; %s; } >&%s' EXIT; "+
+			"(_covey_return \"$_covey_before\" && :\n%s\n) %[4]s>&- %[6]s>&-; exit)", n, forgiven, unreadCheck(stages[:i+1], n), reports, printShell(s), stdout))
+		unreported = append(unreported, fmt.Sprintf("_covey_stage_%d=%d _covey_unread_%[1]d=0", n, statusKilled))
+		status = fmt.Sprintf("_covey_stage_%d && !_covey_unread_%[1]d ? _covey_stage_%[1]d : (%s)", n, status)
 	}
 	return fmt.Sprintf(`%s() {
 _covey_before=$?
@@ -160,6 +168,18 @@ echo "$1" >"${%[6]s:-/dev/null}" || :
 return "$((%[7]s))"
 }
 `, name, strings.Join(commands, " | "), stdout, reports, strings.Join(unreported, " "), envStages, status)
+}
+
+// unreadCheck returns what the last of these stages, whose number is n, runs at its end. $1 is its status.
+func unreadCheck(stages []*syntax.Stmt, n int) string {
+	last := len(stages) - 1
+	switch {
+	case last == 0 || describeStage(stages[last-1]).program == "tail": // with -f, it ends only once the pipe is closed
+		return ":"
+	case readsPart.MatchString(describeStage(stages[last]).program):
+		return fmt.Sprint("_covey_unread ", n-1)
+	}
+	return fmt.Sprint(`[ "$1" = 0 ] || _covey_unread `, n-1)
 }
 
 // blame names the stages that have failed in the line's latest pipeline, if the line has exited with that pipeline's status.
@@ -175,7 +195,7 @@ func (l *pipefailLine) blame(failure *covey.Error, record string) {
 	var notes []string
 	last := 0
 	for n, s := range l.stages {
-		if status := statuses[n]; status != 0 {
+		if status := statuses[n]; status != 0 && !strings.Contains(string(text), fmt.Sprintf("_covey_unread_%d=", n)) {
 			notes = append(notes, s.explain(status))
 			last = status
 		}
