@@ -106,6 +106,9 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 				fmt.Sprintf("live is split between versions %d and %d; point it to one of them, or use --keep-live", live.Version, live.Other))
 		}
 		before := f.Version(live.Version)
+		if liveRevision != 0 && cfg.GetCommand() == before.Config.GetCommand() { // an update must not change what the line does
+			cfg.Pipefail = before.Config.GetPipefail()
+		}
 		env, _ := s.Secrets.Env(c.R.Context(), before) // without it, every variable shows as new
 		changes = deploy.ConfigChanges(before.Config, env, cfg, in.Env)
 		if liveRevision != 0 {
