@@ -16,14 +16,17 @@ import (
 func isRetry(s *eventspb.Stored) bool { return s.GetAttempt() > s.GetLost()+1 }
 
 // retriesTurn reports whether the queue's next call may be a retry although first attempts wait.
-func (q *queueState) retriesTurn() bool {
+func (q *queueState) retriesTurn(now time.Time) bool {
+	if now.Before(q.since.Add(q.policy.Window)) && !q.full(max(q.policy.Batch, 1)) {
+		return true // they wait for their batch to fill, and not for a place
+	}
 	takingTurns := q.retrying == 0 && !q.retriedLast // with one place, or with calls that end at once
 	return takingTurns || 3*(q.retrying+1) <= q.batches
 }
 
 // readyRetries makes one retry of each lane ready, if it is their turn or the lane has nothing else.
 func (l *leaseManager) readyRetries(q *queueState, now time.Time) (early bool) {
-	turn := q.retriesTurn()
+	turn := q.retriesTurn(now)
 	for version, lane := range q.lanes {
 		hasOne := func(r *readyMessage) bool { return r.Version == version && isRetry(r.Stored) }
 		if len(lane.retries) == 0 || lane.ready > 0 && !turn || slices.ContainsFunc(q.ready, hasOne) {

@@ -35,3 +35,33 @@ func TestRetriesGetEveryPlaceWhileNothingElseWaits(t *testing.T) {
 		}
 	})
 }
+
+func TestRetriesRunWhileABatchFills(t *testing.T) {
+	place(t, func(p *placing) {
+		p.runners = map[state.VersionNumber][]string{1: {"a"}}
+		p.policy.Batch, p.policy.Window = 20, time.Hour
+		p.send(numbered(1, 20)...)
+		retried := 0
+		for first := true; retried < 20; first = false {
+			res, _ := p.lease(p.ctx, "a", &eventspb.LeaseRequest{Max: 20, Batches: 1, WaitMs: 20_000, Hold: map[string]int32{placedQueue: 1}})
+			if len(res.GetBatches()) == 0 {
+				p.Fatalf("the only place stays idle after %d retries", retried)
+			}
+			txn := new(eventspb.Txn)
+			for _, d := range res.GetBatches()[0].GetDeliveries() {
+				s := &eventspb.Settle{Lease: d.GetLease(), Verdict: eventspb.Verdict_VERDICT_RETRY, DelayMs: 1000}
+				if !first {
+					s.Verdict = eventspb.Verdict_VERDICT_DONE
+					retried++
+				}
+				txn.Settles = append(txn.Settles, s)
+			}
+			if _, err := p.commit(p.ctx, []*eventspb.Txn{txn}); err != nil {
+				p.Fatal(err)
+			}
+			if first {
+				p.send(&eventspb.Message{Id: "1:late"})
+			}
+		}
+	})
+}

@@ -51,7 +51,7 @@ func (h *hang) end(l Load, timedOut bool) {
 	switch {
 	case !timedOut:
 		h.since = time.Time{}
-		h.lent = min(h.lent, l.Running-1)
+		h.lent = min(h.lent, max(l.Running-1, 0)) // a call that has given up its place is not counted
 	case h.since.IsZero() || h.since.After(h.grown):
 		h.lent = max(h.lent-1, 0)
 	}

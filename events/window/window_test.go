@@ -162,3 +162,14 @@ func TestCallsHangOnlyOnceOneHasTimedOut(t *testing.T) {
 		}
 	}
 }
+
+func TestACallThatHasGivenUpItsPlaceTakesNoOtherWithIt(t *testing.T) {
+	t.Parallel()
+	var w window.Window
+	now := time.Unix(1e9, 0)
+	idle := window.Load{CPUs: 1, Timeout: time.Minute}
+	w.End(now, idle, w.Begin(now, idle), window.Call{Outcome: window.Succeeded, Ran: ms})
+	if got := w.Limit(now, idle); got != 1 {
+		t.Errorf("the limit is %d", got)
+	}
+}
