@@ -36,6 +36,8 @@ type run struct {
 	stderr    *stdio.Stderr
 	output    io.Writer
 	job       bool // the node decides how long it may take to stop
+	// droppedStatus, if set, returns the status of a failure that the program has ignored, or 0.
+	droppedStatus func() int
 }
 
 // buffers pools the buffers for copying output.
@@ -115,6 +117,8 @@ func (r *run) outcome(ctx context.Context, p *process, copyErr error) error {
 		return e
 	case p.status.ExitStatus() != 0:
 		return r.stderr.Exited(p.status.ExitStatus())
+	case r.droppedStatus != nil && r.droppedStatus() != 0:
+		return r.stderr.Exited(r.droppedStatus())
 	}
 	r.stderr.Flush()
 	return nil

@@ -52,12 +52,13 @@ type stage struct {
 	program string // "" unless it is a simple command
 }
 
-// withPipefail rewrites a line that /bin/sh has accepted. A line without pipelines stays as it is.
-func withPipefail(line string) (*pipefailLine, error) {
-	file, err := parseShell(line)
+// withPipefail rewrites a line for a shell, which is a path or a name. A line without pipelines stays as it is.
+func withPipefail(shell, line string) (*pipefailLine, error) {
+	file, err := parseShell(shell, line)
 	if err != nil {
 		return nil, err
 	}
+	unchecked := uncheckedPipelines(file)
 	var pipelines []*syntax.Stmt
 	var stages [][]*syntax.Stmt
 	out := &pipefailLine{script: line}
@@ -91,17 +92,19 @@ func withPipefail(line string) (*pipefailLine, error) {
 	script.WriteString(pipelinePrelude)
 	for i, p := range slices.Backward(pipelines) { // a pipeline inside a stage comes first
 		name := "_covey_pipeline_" + strconv.Itoa(i)
-		script.WriteString(pipelineFunction(name, stages[i], first[i], spare[len(spare)-2], spare[len(spare)-1]))
+		script.WriteString(pipelineFunction(name, stages[i], first[i], unchecked[p], spare[len(spare)-2], spare[len(spare)-1]))
 		p.Cmd = &syntax.CallExpr{Args: []*syntax.Word{literal(name), literal(`"$@"`)}}
 	}
 	out.script = script.String() + printShell(file)
 	return out, nil
 }
 
-// parseShell also takes Bash's syntax, because /bin/sh is Bash on some systems.
-func parseShell(line string) (*syntax.File, error) {
-	if file, err := syntax.NewParser(syntax.Variant(syntax.LangPOSIX)).Parse(strings.NewReader(line), ""); err == nil {
-		return file, nil
+// parseShell also takes Bash's syntax for sh, which is Bash on some systems.
+func parseShell(shell, line string) (*syntax.File, error) {
+	if path.Base(shell) != "bash" {
+		if file, err := syntax.NewParser(syntax.Variant(syntax.LangPOSIX)).Parse(strings.NewReader(line), ""); err == nil {
+			return file, nil
+		}
 	}
 	return syntax.NewParser().Parse(strings.NewReader(line), "")
 }
@@ -146,14 +149,17 @@ func describeStage(s *syntax.Stmt) stage {
 // pipelineFunction returns a function that runs the stages, whose numbers begin at first. Their reports are
 // assignments, which the function collects from the descriptor reports, while stdout keeps its own standard output.
 // A trap sends each report, because a stage may end with exit or exec, or under `set -e`.
-func pipelineFunction(name string, stages []*syntax.Stmt, first int, reports, stdout string) string {
+func pipelineFunction(name string, stages []*syntax.Stmt, first int, unchecked bool, reports, stdout string) string {
 	var commands, unreported []string
-	status := "0"
+	status, record := "0", ":"
 	for i, s := range stages {
 		n := first + i
 		forgiven := statusBrokenPipe
 		if i == len(stages)-1 {
 			forgiven = 0
+			if unchecked { // status covers the earlier stages
+				record = fmt.Sprintf(`[ "$((%s))" = 0 ] || echo "$1" >"$%s%s"`, status, envStages, uncheckedSuffix)
+			}
 		}
 		commands = append(commands, fmt.Sprintf("(trap '{ set -- \"$?\"; _covey_report \"$1\" %d %d; %s; } >&%s' EXIT; "+
 			"(_covey_return \"$_covey_before\" && :\n%s\n) %[4]s>&- %[6]s>&-; exit)", n, forgiven, unreadCheck(stages[:i+1], n), reports, printShell(s), stdout))
@@ -165,9 +171,10 @@ _covey_before=$?
 { set -- "$( { %s >&%s; } %s>&1 )"; } %[3]s>&1
 eval "%[5]s; $1"
 echo "$1" >"${%[6]s:-/dev/null}" || :
+[ -z "${%[6]s-}" ] || %[8]s
 return "$((%[7]s))"
 }
-`, name, strings.Join(commands, " | "), stdout, reports, strings.Join(unreported, " "), envStages, status)
+`, name, strings.Join(commands, " | "), stdout, reports, strings.Join(unreported, " "), envStages, status, record)
 }
 
 // unreadCheck returns what the last of these stages, whose number is n, runs at its end. $1 is its status.
@@ -182,9 +189,25 @@ func unreadCheck(stages []*syntax.Stmt, n int) string {
 	return fmt.Sprint(`[ "$1" = 0 ] || _covey_unread `, n-1)
 }
 
-// blame names the stages that have failed in the line's latest pipeline, if the line has exited with that pipeline's status.
+// uncheckedStatus returns the status of a failed pipeline that the line has not checked, or 0.
+func (l *pipefailLine) uncheckedStatus(record string) int {
+	_, status := l.failures(record + uncheckedSuffix)
+	return status
+}
+
+// blame names the stages that have failed in an unchecked pipeline or else the latest one, if the call has failed with its status.
 func (l *pipefailLine) blame(failure *covey.Error, record string) {
-	text, _ := os.ReadFile(record) // it is missing if no pipeline has run
+	for _, file := range []string{record + uncheckedSuffix, record} {
+		if notes, status := l.failures(file); status != 0 && status == failure.ExitCode {
+			failure.Message += "; " + strings.Join(notes, "; ")
+			return
+		}
+	}
+}
+
+// failures describes the failed stages in a file of reports, and returns the status of the last.
+func (l *pipefailLine) failures(record string) (notes []string, last int) {
+	text, _ := os.ReadFile(record) // it is missing if no such pipeline has run
 	statuses := map[int]int{}
 	for report := range strings.Lines(string(text)) {
 		var n, status int
@@ -192,17 +215,13 @@ func (l *pipefailLine) blame(failure *covey.Error, record string) {
 			statuses[n] = status
 		}
 	}
-	var notes []string
-	last := 0
 	for n, s := range l.stages {
 		if status := statuses[n]; status != 0 && !strings.Contains(string(text), fmt.Sprintf("_covey_unread_%d=", n)) {
 			notes = append(notes, s.explain(status))
 			last = status
 		}
 	}
-	if last != 0 && last == failure.ExitCode {
-		failure.Message += "; " + strings.Join(notes, "; ")
-	}
+	return notes, last
 }
 
 func (s stage) explain(status int) string {

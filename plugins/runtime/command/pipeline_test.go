@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -39,7 +40,18 @@ func TestAFailedStageFailsItsPipeline(t *testing.T) {
 		{`set -eu; (trap '' PIPE; yes) | sed 1q`, "y\n", 0, ""},
 		{`(seq 100000; exit 3) | sort -n | head -n 1`, "1\n", 3, "exited with 3"},
 		{`(echo a; exit 3) | head -n 1`, "a\n", 3, "exited with 3"},
-		{`(echo a; exit 3) | true`, "", 3, "exited with 3"},
+		{`{ seq 200000 | grep 1 || [ $? = 1 ]; } | head -n 1`, "1\n", 0, ""},
+		{`echo "n: $( (exit 3) | wc -l)"`, "n: 0\n", 3, "exited with 3"},
+		{`n=$(false | wc -l); echo $n | cat`, "0\n", 1, "`false`"},
+		{`if [ "$(false | wc -l)" = 0 ]; then echo none; fi`, "none\n", 1, "`false`"},
+		{"false | cat\necho done", "done\n", 1, "`false`"},
+		{`for x in false true; do $x | cat; done`, "", 1, "`$x`"},
+		{`echo "$({ grep x || [ $? = 1 ]; } | wc -l) $(false | cat)"`, "0 \n", 1, "`false`"},
+		{`n=$(false | wc -l) || n=none; echo $n`, "none\n", 0, ""},
+		{`echo "$(false | cat || echo none)"`, "none\n", 0, ""},
+		{`false | cat; echo $?`, "1\n", 0, ""},
+		{`f() { false | cat; }; f || echo caught`, "caught\n", 0, ""},
+		{`while false | cat; do :; done; cat | grep x; echo done`, "done\n", 0, ""},
 		{`false | true`, "", 1, "`false` exited with 1"},
 		{`true | sh -c 'kill -PIPE $$'`, "", 141, "exited with 141"},
 		{`sh -c 'kill -KILL $$' | cat`, "", 137, "exited with 137"},
@@ -65,7 +77,7 @@ func TestAFailedStageFailsItsPipeline(t *testing.T) {
 		{`echo a | cat >file; cat file`, "a\n", 0, ""},
 		{`trap 'echo bye' EXIT; echo a | cat`, "a\nbye\n", 0, ""},
 	} {
-		line, err := withPipefail(c.line)
+		line, err := withPipefail("sh", c.line)
 		if err != nil {
 			t.Errorf("%s: %v", c.line, err)
 			continue
@@ -78,7 +90,7 @@ func TestAFailedStageFailsItsPipeline(t *testing.T) {
 			cmd.Env = append(os.Environ(), envStages+"="+record)
 			cmd.Stdin = strings.NewReader("in\n")
 			output, _ := cmd.Output() // the status is checked
-			failure := &covey.Error{ExitCode: cmd.ProcessState.ExitCode()}
+			failure := &covey.Error{ExitCode: cmp.Or(cmd.ProcessState.ExitCode(), line.uncheckedStatus(record))}
 			line.blame(failure, record)
 			blamed := strings.Contains(failure.Message, c.blames) && (failure.Message == "") == (c.blames == "")
 			if string(output) != c.output || failure.ExitCode != c.status || !blamed {
@@ -91,7 +103,7 @@ func TestAFailedStageFailsItsPipeline(t *testing.T) {
 func TestALineWithoutAPipelineStaysAsItIs(t *testing.T) {
 	t.Parallel()
 	const text = `awk '/a|b/'  "$1" || true # sort | uniq`
-	if line, err := withPipefail(text); err != nil || line.script != text {
+	if line, err := withPipefail("sh", text); err != nil || line.script != text {
 		t.Errorf("got %+v, %v", line, err)
 	}
 }

@@ -5,12 +5,13 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
 	"mvdan.cc/sh/v3/syntax"
 
-	"github.com/covey-dev/covey/plugins/runtime/stdio"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 	"github.com/covey-dev/covey/plugins/sdk/go/runtimesdk"
 )
@@ -31,20 +32,31 @@ func isShellLine(setup *runtimesdk.Setup) bool {
 }
 
 // parseLine sets the program for a line of shell. A syntax error thus fails the deploy.
-func (h *host) parseLine(setup *runtimesdk.Setup) (err error) {
+func (h *host) parseLine(setup *runtimesdk.Setup) error {
 	if out, err := exec.Command(shellPath, "-n", "-c", setup.Handler).CombinedOutput(); err != nil {
 		return covey.Errorf("BadHandler", "command %q: %s (%v)", setup.Handler, bytes.TrimSpace(out), err)
 	}
-	script := setup.Handler
-	if setup.Env.Get(stdio.EnvPipefail) != "" {
-		if h.pipefail, err = withPipefail(script); err != nil {
-			return covey.Errorf("BadHandler", "command %q: %v; put it into a script, and deploy that file", setup.Handler, err)
-		}
-		script = h.pipefail.script
-	}
-	h.program = &executable{path: shellPath, args: []string{"sh", "-c", script, "sh"}, dir: setup.Code}
+	h.program = &executable{path: shellPath, args: []string{"sh", "-c", setup.Handler, "sh"}, dir: setup.Code}
 	return nil
 }
+
+// failPipelines rewrites the program's line, if it is a shell that gets one with -c. A line that handles
+// its stages' statuses in Bash's own way stays as it is.
+func (h *host) failPipelines() (err error) {
+	args := h.program.args
+	if len(args) < 3 || !slices.Contains([]string{"sh", "dash", "bash"}, filepath.Base(args[0])) || !lineOption.MatchString(args[1]) ||
+		strings.Contains(args[2], "PIPESTATUS") {
+		return nil
+	}
+	if h.pipefail, err = withPipefail(args[0], args[2]); err != nil {
+		return covey.Errorf("BadHandler", "command %q: %v; put it into a script, and deploy that file", args[2], err)
+	}
+	args[2] = h.pipefail.script
+	return nil
+}
+
+// lineOption matches -c, also together with other options.
+var lineOption = regexp.MustCompile(`^-[a-np-z]*c[a-np-z]*$`)
 
 // prepareLine returns the program for one call. $1 is the input's path, or else a payload that is one line of text.
 func (h *host) prepareLine(w *workspace, r *run, path string) (*executable, error) {
