@@ -8,9 +8,12 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"net/url"
 	"slices"
 	"strings"
+	"unicode/utf16"
+	"unicode/utf8"
 )
 
 const (
@@ -62,15 +65,38 @@ func parts(secret string) []string {
 	return all
 }
 
-// spellings returns text as it is, and as it appears inside a URL or a quoted string.
+// spellings returns text as it is, and as the usual libraries write it inside a URL or a quoted string.
 func spellings(text string) []string {
 	var quoted bytes.Buffer
 	encoder := json.NewEncoder(&quoted)
 	encoder.SetEscapeHTML(false)
 	_ = encoder.Encode(text) // a string always encodes
 	inJSON := strings.TrimSuffix(quoted.String()[1:], "\"\n")
+	var inGo bytes.Buffer
+	json.HTMLEscape(&inGo, []byte(inJSON))
 	inQuery := url.QueryEscape(text)
-	return []string{text, inJSON, inQuery, strings.ReplaceAll(inQuery, "+", "%20"), url.PathEscape(text)}
+	inPart := strings.ReplaceAll(inQuery, "+", "%20")
+	return []string{
+		text, inJSON, inGo.String(), onlyASCII(inJSON), inQuery, inPart, url.PathEscape(text),
+		strings.ReplaceAll(inPart, "%2F", "/"), // Python's quote
+		keptByJavaScript.Replace(inPart),
+	}
+}
+
+// keptByJavaScript undoes the escapes that encodeURIComponent does not make.
+var keptByJavaScript = strings.NewReplacer("%21", "!", "%27", "'", "%28", "(", "%29", ")", "%2A", "*")
+
+// onlyASCII escapes the other characters of a JSON string, as Python does.
+func onlyASCII(text string) string {
+	var out []byte
+	for _, unit := range utf16.Encode([]rune(text)) {
+		if unit < utf8.RuneSelf {
+			out = append(out, byte(unit))
+		} else {
+			out = fmt.Appendf(out, `\u%04x`, unit)
+		}
+	}
+	return string(out)
 }
 
 // Text returns text with each secret masked.
