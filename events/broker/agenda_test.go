@@ -57,7 +57,7 @@ func TestQueuesOfOneRateTakeTurns(t *testing.T) {
 		p.limit(func(pl *events.Placement) { pl.Rate = events.Rate{PerSecond: 10} }, takes(time.Millisecond))
 		p.runners[2] = p.runners[1]
 		p.sendToEach(20, 10)
-		ran, _ := p.after(6050 * time.Millisecond)
+		ran, _ := p.after(6020 * time.Millisecond)
 		if len(ran) != 61 {
 			p.Errorf("%d calls have begun in 6 s", len(ran))
 		}

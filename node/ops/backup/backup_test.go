@@ -212,7 +212,7 @@ func TestDownloadFailsWhereverItIsCut(t *testing.T) {
 
 func TestAnotherFormatIsNotReportedAsDamage(t *testing.T) {
 	t.Parallel()
-	for _, other := range []string{"0", "99"} {
+	for _, other := range []string{"3", "99"} {
 		var b bytes.Buffer
 		if err := addBytes(tar.NewWriter(&b), entryFormat, []byte(other+"\n")); err != nil {
 			t.Fatal(err)
