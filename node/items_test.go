@@ -82,11 +82,17 @@ func TestPageOfAStreamCountsEscapes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	page, err := cl.Read(t.Context(), "default", "stream", "s", client.ReadQuery{From: 1})
-	if err != nil {
-		t.Fatal(err)
+	read := 0
+	for page, err := range cl.ReadPages(t.Context(), "default", "stream", "s", client.ReadQuery{From: 1}) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		if encoded, _ := json.Marshal(page); len(encoded) > 10<<20 {
+			t.Errorf("%d events took %d bytes", len(page.Items), len(encoded))
+		}
+		read += len(page.Items)
 	}
-	if encoded, _ := json.Marshal(page); len(page.Items) != count || len(encoded) > 10<<20 {
-		t.Errorf("%d events took %d bytes", len(page.Items), len(encoded))
+	if read != count {
+		t.Errorf("%d events were read", read)
 	}
 }
