@@ -111,7 +111,7 @@ func TestAuditCoversEveryWayIn(t *testing.T) {
 	ci, key, weak := create(wire.KindAPI, "deploy", "ci"), create(wire.KindAWSKey, "deploy", "key"), create(wire.KindAWSKey, "read", "weak")
 	o.do("deploy shop/cart %s --env PASSWORD=hunter2", functionBin)
 	o.do("queue create bank/payments")
-	o.do("backup create %s", filepath.Join(t.TempDir(), "backup"))
+	o.do("backup create %s --without-secrets", filepath.Join(t.TempDir(), "backup"))
 	o.do("node drain node-1")
 	c.joinToken()
 	signed := func(key *wire.NewToken, service, body string) func(*http.Request) {

@@ -90,7 +90,7 @@ func TestBackupRestoresIntoANewCluster(t *testing.T) {
 	l := startLoad(c, 2, "noted")
 	file := filepath.Join(t.TempDir(), "covey.backup")
 	await(t, 20*time.Second, "load runs", func() error { return l.ranOn("", time.Time{}) })
-	c.covey("backup", "create", file, "--data-dir", c.nodes[0].dir)
+	c.covey("backup", "create", file, "--without-secrets", "--data-dir", c.nodes[0].dir)
 	for _, e := range l.finish() {
 		if e.err != nil {
 			t.Errorf("during the backup: %v", e.err)
