@@ -56,6 +56,24 @@ func Ancestors(dir string) iter.Seq[string] {
 	}
 }
 
+// Outermost returns the highest of a folder's ancestors that has a file, or else that folder, and the folder's path from there.
+// If the folder is reached by a link, it looks above the link first, and then above its target.
+func Outermost(dir, file string) (top, name string) {
+	top, name = dir, "."
+	for _, start := range []string{filepath.Clean(Resolve(RealPath("."), dir)), RealPath(dir)} {
+		for above := range Ancestors(start) {
+			if above != start && Exists(filepath.Join(above, file)) {
+				top = above
+				name, _ = Relative(above, start)
+			}
+		}
+		if name != "." {
+			break
+		}
+	}
+	return top, name
+}
+
 // IsMember reports whether a workspace's patterns select dir. A later one that begins with '!' overrides an earlier one.
 func IsMember(root, dir string, patterns []string) (selected bool) {
 	name, _ := filepath.Rel(root, dir) // both are absolute

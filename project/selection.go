@@ -3,16 +3,17 @@ package project
 import (
 	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 
 	"github.com/covey-dev/covey/internal/archive"
 )
 
-// Selection decides which files of a project may leave this machine. The zero value applies only the ignore
-// files of the folder that it lists.
+// Selection decides which files of a project may leave this machine. Every .coveyignore above a file applies, whichever
+// folder the user deploys.
 type Selection struct {
-	// Root is the folder of the manifest. Every .coveyignore from there downwards applies.
+	// Root is the folder of the manifest. A folder below it belongs to the project even if it is a link.
 	Root string
 	// EnvFiles have the values of variables, which the cluster seals. No pattern can include them.
 	EnvFiles []string
@@ -20,10 +21,12 @@ type Selection struct {
 
 // List is [archive.List] for a folder of the project.
 func (s Selection) List(dir string, opts archive.Options) ([]archive.File, error) {
+	root, below := dir, "."
 	if name, ok := Relative(s.Root, dir); ok && s.Root != "" {
-		opts.Project = os.DirFS(s.Root)
-		opts.Dir = name
+		root, below = s.Root, name
 	}
+	top, above := Outermost(root, archive.IgnoreFile)
+	opts.Project, opts.Dir = os.DirFS(top), path.Join(above, below)
 	files, err := archive.List(os.DirFS(dir), opts)
 	for _, envFile := range s.EnvFiles {
 		secret, statErr := os.Stat(envFile)

@@ -103,7 +103,7 @@ func pack(ctx context.Context, of *builder.Source, first string, started time.Ti
 	}
 	var hazards []manifest.Hazard
 	for _, dir := range slices.Sorted(maps.Keys(out.Assets)) {
-		hazards = append(hazards, s.PublicHazards(builder.Tree{Dir: dir, FS: os.DirFS(dir), Files: out.Assets[dir]})...)
+		hazards = append(hazards, s.PublicHazards(ctx, builder.Tree{Dir: dir, FS: os.DirFS(dir), Files: out.Assets[dir]})...)
 	}
 	if err := s.Refuse(hazards...); err != nil {
 		return nil, err

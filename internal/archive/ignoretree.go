@@ -76,9 +76,13 @@ func (o Options) ignorer(root fs.FS) (ignoreFunc, error) {
 
 // GitIgnored returns a function that names what makes Git ignore a file of a tree: the outermost ignored folder, with
 // a final slash, or else the file itself. That function returns "" if Git does not ignore the file, and is not safe for concurrent use.
-func GitIgnored(tree fs.FS) func(name string) string {
+// excludes has the repository's other patterns, which any .gitignore overrides. The name of a folder ends with a slash.
+func GitIgnored(tree fs.FS, excludes string) func(name string) string {
 	files := &ignoreTree{read: func(dir string) (patterns, error) {
 		text, _ := ReadText(tree, dir+".gitignore") // Git also goes on without a file that it cannot read
+		if dir == "" {
+			text = excludes + "\n" + text
+		}
 		return validPatterns(text), nil
 	}}
 	return func(name string) string {

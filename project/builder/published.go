@@ -1,7 +1,7 @@
 package builder
 
 import (
-	"cmp"
+	"context"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -20,13 +20,13 @@ import (
 // This file has the one check for every folder that a public route serves.
 
 var (
-	dumpName = regexp.MustCompile(`(?i)(\.(sql|dump|dmp|pgdump|bson|rdb|mdb|accdb|sqlite3?|db|bak)(\.(gz|bz2|xz|zst|zip))?|(backup|dump)[^/]*\.(zip|tar|tgz|gz|bz2|xz|zst|7z|rar))$`)
-	phpName  = regexp.MustCompile(`(?i)\.(php\d?|phtml)([.~][^/]*)?$`)
 	// serverFile matches the files that another web server reads and hides, and password what they must not show.
 	serverFile = regexp.MustCompile(`(?i)(^|/)(_headers|netlify\.toml|web\.config|staticwebapp\.config\.json)$`)
 	password   = regexp.MustCompile(`(?i)Basic-Auth|password|connectionString|machineKey`)
-	// builtName matches what a bundler or a compiler of style sheets makes for browsers.
-	builtName = regexp.MustCompile(`(?i)\.(css|m?js|wasm|woff2?|ttf)$`)
+	// urlPath matches the parts of such a file that name pages, such as /reset-password.
+	urlPath = regexp.MustCompile(`/[\w.*%-]*|\burl="[^"?]*`)
+	// openRule matches a rule of Apache that keeps nobody out.
+	openRule = regexp.MustCompile(`(?im)^\s*(Require\s+all\s+granted|AuthType\s+None)\s*$`)
 )
 
 // Tree is a set of files that a package takes from one place.
@@ -56,7 +56,7 @@ func (t Tree) below(folder string) Tree {
 }
 
 // PublicHazards returns what a public route should not serve of a tree's files.
-func (s *Source) PublicHazards(t Tree) (all []manifest.Hazard) {
+func (s *Source) PublicHazards(ctx context.Context, t Tree) (all []manifest.Hazard) {
 	var ordinary []string
 	for _, f := range t.Files {
 		kind := privateKind(t.FS, f.Name)
@@ -68,17 +68,17 @@ func (s *Source) PublicHazards(t Tree) (all []manifest.Hazard) {
 		all = append(all, manifest.Hazard{Name: "publish:" + name, OfPath: true, Reason: fmt.Sprintf(
 			"anyone could download %s, which looks like %s; list it in %s", name, kind, archive.IgnoreFile)})
 	}
-	return slices.Concat(all, s.accessRuleHazards(t), s.gitIgnoredHazards(t, ordinary))
+	return slices.Concat(all, s.accessRuleHazards(t), s.gitIgnoredHazards(ctx, t, ordinary))
 }
 
 // PackagedHazards is [Source.PublicHazards] for a folder of a package that has been deployed.
-func PackagedHazards(zipFile, folder string) ([]manifest.Hazard, error) {
+func PackagedHazards(ctx context.Context, zipFile, folder string) ([]manifest.Hazard, error) {
 	t := &target{path: zipFile, close: func() {}}
 	defer func() { t.close() }()
 	if err := t.openZip(zipFile); err != nil {
 		return nil, err
 	}
-	return new(Source).PublicHazards(Tree{FS: t.files, Files: t.names}.below(folder)), nil
+	return new(Source).PublicHazards(ctx, Tree{FS: t.files, Files: t.names}.below(folder)), nil
 }
 
 // privateKind describes a file that visitors should not get, or returns "".
@@ -88,12 +88,12 @@ func privateKind(files fs.FS, name string) string {
 		return "a secret"
 	case s.isDatabase():
 		return "a database"
-	case dumpName.MatchString(name), strings.HasPrefix(s.head, "PGDMP"):
+	case s.isBackup():
 		return "a dump or a backup"
-	case phpName.MatchString(name):
+	case s.isPHP():
 		return "a server's code"
 	case serverFile.MatchString(name):
-		if text, err := archive.ReadText(files, name); err != nil || password.MatchString(text) {
+		if text, err := archive.ReadText(files, name); err != nil || password.MatchString(urlPath.ReplaceAllString(text, " ")) {
 			return "another server's settings, with passwords"
 		}
 	}
@@ -108,9 +108,9 @@ func accessRules() map[string]string {
 		"routes.json":              `"allowedRoles"`,
 		".htaccess":                `(?m)^\s*(AuthType|Require|Deny)\s`,
 		"web.config":               `<(authorization|ipSecurity|hiddenSegments)`,
-		"_headers":                 `Basic-Auth`,
+		"_headers":                 `Basic-Auth\s*:`,
 		"_redirects":               `Role=`,
-		"netlify.toml":             `Basic-Auth|\bRole\s*=`,
+		"netlify.toml":             `Basic-Auth["']?\s*=|\bRole\s*=`,
 	}
 }
 
@@ -128,7 +128,7 @@ func (s *Source) accessRuleHazards(t Tree) (all []manifest.Hazard) {
 			}
 			name := path.Join(dir, e.Name())
 			text, _ := archive.ReadText(in.FS, name) // the rules are ASCII, which survives any encoding error
-			if regexp.MustCompile("(?i)" + rule).MatchString(text) {
+			if regexp.MustCompile("(?i)" + rule).MatchString(openRule.ReplaceAllString(text, "")) {
 				found[s.nameOf(in, name)] = true
 			}
 		}
@@ -152,44 +152,4 @@ func (s *Source) accessRuleHazards(t Tree) (all []manifest.Hazard) {
 			name, archive.IgnoreFile)})
 	}
 	return all
-}
-
-// gitIgnoredHazards names those of a folder's files that their owner keeps out of Git. If Git ignores the whole folder, it is
-// the output of a build, and that says nothing about its files.
-func (s *Source) gitIgnoredHazards(t Tree, names []string) (all []manifest.Hazard) {
-	if t.Dir == "" {
-		return nil
-	}
-	top := repositoryOf(cmp.Or(s.Selection.Root, t.Dir))
-	dir, inside := project.Relative(top, t.Dir)
-	if !inside {
-		top, dir = t.Dir, "."
-	}
-	ignoredBy := archive.GitIgnored(os.DirFS(top))
-	if ignoredBy(path.Join(dir, t.Folder, "any-file")) != "" {
-		return nil
-	}
-	seen := map[string]bool{}
-	for _, name := range names {
-		hidden := t.hides && strings.Contains("/"+strings.Replace(name, ".well-known/", "", 1), "/.")
-		ignored := ignoredBy(path.Join(dir, name))
-		if ignored == "" || hidden || builtName.MatchString(name) || seen[ignored] {
-			continue
-		}
-		seen[ignored] = true
-		entry := s.nameOf(t, strings.TrimPrefix(ignored, dir+"/"))
-		all = append(all, manifest.Hazard{Name: "gitignored:" + entry, OfPath: true, Reason: fmt.Sprintf(
-			"anyone could download %s, although Git ignores it; list it in %s, or waive it if a build makes it", entry, archive.IgnoreFile)})
-	}
-	return all
-}
-
-// repositoryOf returns the top of the Git repository that has a folder, or else that folder.
-func repositoryOf(dir string) string {
-	for above := range project.Ancestors(project.RealPath(dir)) {
-		if project.Exists(filepath.Join(above, ".git")) {
-			return above
-		}
-	}
-	return dir
 }

@@ -5,10 +5,12 @@ import (
 	"io"
 	"maps"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"github.com/covey-dev/covey/project/manifest"
 	"github.com/covey-dev/covey/test/testenv"
@@ -76,6 +78,17 @@ func TestEveryPublicFolderGetsTheSameCheck(t *testing.T) {
 		{files{"www/a/list.csv": "", "www/a/.gitignore": "*.csv", "www/b.csv": ""}, "gitignored:www/a/list.csv"},
 		{files{"www/list.csv": "", ".gitignore": "/www/"}, ""},
 		{files{"www/list.csv": "", "www/a.db": "", ".gitignore": "www/*"}, "publish:www/a.db"},
+		{files{"www/img/a.png": "", "www/.gitkeep": "", ".gitignore": "www/**\n!www/.gitkeep"}, ""},
+		{files{"www/list.csv": "", "www/a.js": "", ".gitignore": "*\n!*/\n!*.html"}, "gitignored:www/a.js gitignored:www/list.csv"},
+		{files{"www/config.js": "", "www/private/keys.js": "", ".gitignore": "config.js\nprivate/"}, "gitignored:www/config.js gitignored:www/private"},
+		{files{"www/dist/config.js": "", "www/a.local.js": "", ".gitignore": "config.js\n*.local.js"}, "gitignored:www/a.local.js gitignored:www/dist/config.js"},
+		{files{"www/dist/a.js": "", "www/gen/b.js": "", "www/gen/b.js.map": "", "www/c.min.js": "", ".gitignore": "dist\ngen\nc.min.js"}, ""},
+		{files{"www/a.js": "", "www/a.js.map": "", "www/a.css.map": "", "www/b.js": "", ".gitignore": "*.map\n*.js"}, ""},
+		{files{"www/config.js.map": "", ".gitignore": "*.map"}, "gitignored:www/config.js.map"},
+		{files{"www/.htaccess": "<RequireAll>\r\n Require all granted\r\n</RequireAll>"}, ""},
+		{files{"www/.htaccess": "Require all granted\nRequire not ip 10.0.0.1\n"}, "rules:www/.htaccess"},
+		{files{"www/_headers": "/reset-password\n  X-Frame-Options: DENY\n/docs/basic-auth\n", "www/web.config": `<match url="^password$"/>`}, ""},
+		{files{"www/web.config": `<add key="MailPassword" value="a"/>`}, "publish:www/web.config"},
 	} {
 		for settings, public := range map[string][]string{"runtime: static\ncode: www": nil, "runtime: python": {"www/"}} {
 			tree := files{"covey.yaml": settings, "main.py": "", "www/index.html": "", "schema.sql": ""}
@@ -84,6 +97,77 @@ func TestEveryPublicFolderGetsTheSameCheck(t *testing.T) {
 				t.Errorf("%q with %q: got %q, want %q", settings, c.files, got, c.want)
 			}
 		}
+	}
+}
+
+func TestACopyOfAPrivateFileIsPrivate(t *testing.T) {
+	t.Parallel()
+	const public = "-----BEGIN PUBLIC KEY-----\nMII\n-----END PUBLIC KEY-----\n"
+	check := func(name, content string, private bool) {
+		t.Helper()
+		if kind := privateKind(fstest.MapFS{name: {Data: []byte(content)}}, name); (kind != "") != private {
+			t.Errorf("%s with %q: got %q", name, content, kind)
+		}
+	}
+	for name := range strings.FieldsSeq(`terraform.tfstate.backup terraform.tfstate.1767225600.backup secrets.prod.json secrets.eu.yaml prod-secrets.yml
+		credentials.json.old secrets/db_password.txt secrets/prod/token client_secret_123.json prod.sql.tgz db.sql.txt data.db.old id_rsa_old
+		backups/2026-01-01.tar.gz db_backups/users.csv mysqldump.tar.gz backup-1.2.zip backup-site-2026.01.05.zip backup-site-15.11.2026.zip shop-1.2-backup.zip
+		env.local prod.env.txt staging.vars config.php~ config.php_old`) {
+		check(name, "A=1\n", true)
+	}
+	for name := range strings.FieldsSeq(`tcpdump-4.9.tar.gz backup-tool-1.2.tar.gz backup-tool-v1.2.3-linux.zip post.php.html env.js env.json .env-example
+		secrets/index.html secrets/index.txt secrets/cover.png secret-santa.json reset-password.json backups/index.html.gz backups/how.html robots.txt`) {
+		check(name, "A=1\n", false)
+	}
+	check("env.txt", "numpy=2.0\n", false)
+	check("config.php.inc", "<?php $a = 1;", true)
+	check("public.key", public, false)
+	check("public.key", "ssh-ed25519 AAAAC3 ann\n", false)
+	check("public.key", public+privateKey, true)
+	check("public.key", public+"0123abcd", true)
+}
+
+func TestGitDecidesWhatItIgnores(t *testing.T) {
+	t.Parallel()
+	dir := testenv.Tree(t, map[string]string{
+		".gitignore": "*.pdf\n/apart/", "mine": "notes.md", "apart/.gitignore": "a.csv", "apart/a.csv": "", "apart/index.html": "", "apart/covey.yaml": "runtime: static",
+		"site/covey.yaml": "runtime: static", "site/index.html": "", "site/cv.pdf": "", "site/draft.pdf": "", "site/list.csv": "", "site/notes.md": "",
+	})
+	for _, args := range [][]string{{"init"}, {"add", "-f", "site/cv.pdf"}, {"config", "core.excludesFile", dir + "/mine"}} {
+		if out, err := exec.CommandContext(t.Context(), "git", append([]string{"-C", dir}, args...)...).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+	}
+	if err := errors.Join(os.MkdirAll(dir+"/.git/info", 0o755), os.WriteFile(dir+"/.git/info/exclude", []byte("/site/list.csv"), 0o644)); err != nil {
+		t.Fatal(err)
+	}
+	for folder, want := range map[string]string{"site": "gitignored:draft.pdf gitignored:list.csv gitignored:notes.md", "apart": "gitignored:a.csv"} {
+		if got := waiversFor(t, filepath.Join(dir, folder)); got != want {
+			t.Errorf("%s: got %q, want %q", folder, got, want)
+		}
+	}
+}
+
+func TestAnIgnoreFileAppliesWhenASubfolderIsDeployed(t *testing.T) {
+	t.Parallel()
+	dir := testenv.Tree(t, map[string]string{".coveyignore": "private.csv\n/a/site/b.csv\nsite/", "a/site/private.csv": "", "a/site/b.csv": "", "a/site/main.py": ""})
+	link := filepath.Join(t.TempDir(), "link")
+	if err := os.Symlink(dir+"/a/site", link); err != nil {
+		t.Fatal(err)
+	}
+	for _, folder := range []string{dir + "/a/site", link} {
+		s, err := loadOne(folder)
+		if err != nil {
+			t.Fatal(err)
+		}
+		code, err := s.Make(t.Context(), Options{Dir: t.TempDir(), Output: io.Discard})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := listZip(t, code.Artifacts[0].Path); !slices.Equal(got, []string{"main.py"}) {
+			t.Errorf("%s: packed %q", folder, got)
+		}
+		code.Close()
 	}
 }
 
@@ -102,13 +186,14 @@ func TestWhatAPackageWouldLoseOrLeakMustBeWaived(t *testing.T) {
 	t.Parallel()
 	const server = "command: python3 app.py"
 	for want, files := range map[string]map[string]string{
-		"package:a/account.json package:prod.env": {"prod.env": "", "a/account.json": privateKey, "vendor/test.key": "", "keys.md": "AKIAIOSFODNN7EXAMPLE"},
-		"package:own/test.key":                    {"own/test.key": "", "lib/test.key": "", "lib-1.dist-info/RECORD": "lib/test.key,sha256=a,0\n"},
-		"database:data/shop":                      {"covey.yaml": server, "data/shop": sqliteFile},
-		"":                                        {"covey.yaml": "runtime: python", "places.sqlite": sqliteFile, "Procfile": "release: migrate"},
-		"procfile:release procfile:worker":        {"Procfile": "web: python3 app.py\r\nworker: work\r\nrelease: migrate\r\n"},
-		"procfile:release":                        {"covey.yaml": server, "Procfile": "release: migrate"},
-		"extension:agent":                         {"covey.yaml": "runtime: lambda\nhandler: app.handler\nlayers: layer", "layer/extensions/agent": ""},
+		"package:a/account.json package:prod.env":              {"prod.env": "", "a/account.json": privateKey, "vendor/test.key": "", "keys.md": "AKIAIOSFODNN7EXAMPLE"},
+		"package:.env-prod package:.env_local package:.pgpass": {".env-prod": "", ".env_local": "", ".pgpass": "", "secrets/load.py": "", "env.py": "A=1"},
+		"package:own/test.key":                                 {"own/test.key": "", "lib/test.key": "", "lib-1.dist-info/RECORD": "lib/test.key,sha256=a,0\n"},
+		"database:data/shop":                                   {"covey.yaml": server, "data/shop": sqliteFile},
+		"":                                                     {"covey.yaml": "runtime: python", "places.sqlite": sqliteFile, "Procfile": "release: migrate"},
+		"procfile:release procfile:worker":                     {"Procfile": "web: python3 app.py\r\nworker: work\r\nrelease: migrate\r\n"},
+		"procfile:release":                                     {"covey.yaml": server, "Procfile": "release: migrate"},
+		"extension:agent":                                      {"covey.yaml": "runtime: lambda\nhandler: app.handler\nlayers: layer", "layer/extensions/agent": ""},
 	} {
 		files["app.py"] = ""
 		if got := waiversFor(t, testenv.Tree(t, files)); got != want {

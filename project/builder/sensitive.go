@@ -1,12 +1,11 @@
 package builder
 
 import (
+	"context"
 	"fmt"
-	"io"
 	"io/fs"
 	"path"
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/covey-dev/covey/internal/archive"
@@ -18,58 +17,14 @@ import (
 
 // This file finds the files that should not be in a package. See published.go for those that visitors should not get.
 
-// maxKeyFile is the size up to which a file is searched for a private key.
-const maxKeyFile = 16 << 10
-
 // DatabaseWaiver begins the waivers that declare a database file temporary.
 const DatabaseWaiver = "database:"
 
-var (
-	secretName = regexp.MustCompile(`(?i)^(id_(rsa|dsa|ecdsa|ed25519)|(credentials|secrets?)(\.(json|ya?ml|toml|txt|csv))?|kubeconfig|\.?htpasswd|\.env\..*|.*\.(env|key|p12|pfx|ppk|jks|kdbx|tfstate|tfvars|token))$`)
-	// templateName matches a file that only shows which secrets to fill in.
-	templateName = regexp.MustCompile(`(?i)(^|[._-])(example|sample|template)([._-]|$)`)
-	keyText      = regexp.MustCompile(`PRIVATE KEY( BLOCK)?-----(\s|\\n)+[\w+/]|\bAKIA[A-Z2-7]{16}\b`)
-	databaseName = regexp.MustCompile(`(?i)\.(sqlite3?|db3?|duckdb)(-wal|-journal)?$`)
-	// vendored matches the files of dependencies, which often contain test keys and reference data.
-	vendored = regexp.MustCompile(`(^|/)(node_modules|vendor|site-packages|botocore)/`)
-)
-
-// sample is a file's name, and its content up to maxKeyFile.
-type sample struct {
-	name, head string
-	whole      bool
-}
-
-// sampleOf follows a link, as a server would.
-func sampleOf(files fs.FS, name string) sample {
-	s := sample{name: name}
-	f, err := files.Open(name)
-	if err != nil {
-		return s // packing reports the error
-	}
-	defer f.Close() // read-only
-	head, _ := io.ReadAll(io.LimitReader(f, maxKeyFile+1))
-	s.head = string(head)
-	s.whole = len(head) <= maxKeyFile
-	return s
-}
-
-func (s sample) isSecret() bool {
-	base := path.Base(s.name)
-	if secretName.MatchString(base) && !templateName.MatchString(base) {
-		return true
-	}
-	mayHoldKey := s.whole && (strings.Contains(s.head, "PRIVATE KEY") || strings.Contains(s.head, "AKIA"))
-	// AWS's documentation has access keys that end like this.
-	return mayHoldKey && slices.ContainsFunc(keyText.FindAllString(s.head, -1), func(key string) bool { return !strings.HasSuffix(key, "EXAMPLE") })
-}
-
-func (s sample) isDatabase() bool {
-	return databaseName.MatchString(s.name) || strings.HasPrefix(s.head, "SQLite format 3\x00")
-}
+// vendored matches the files of dependencies, which often contain test keys and reference data.
+var vendored = regexp.MustCompile(`(^|/)(node_modules|vendor|site-packages|botocore)/`)
 
 // fileHazards checks the files of a package, of which public routes serve some folders.
-func (s *Source) fileHazards(t *target, traits runtimeinfo.Traits, public []string) (all []manifest.Hazard) {
+func (s *Source) fileHazards(ctx context.Context, t *target, traits runtimeinfo.Traits, public []string) (all []manifest.Hazard) {
 	if traits.Code == runtimeinfo.Binary { // the package is only the program
 		return nil
 	}
@@ -80,7 +35,7 @@ func (s *Source) fileHazards(t *target, traits runtimeinfo.Traits, public []stri
 	served := map[string]bool{}
 	for _, folder := range public {
 		part := tree.below(folder)
-		all = append(all, s.PublicHazards(part)...)
+		all = append(all, s.PublicHazards(ctx, part)...)
 		for _, f := range part.Files {
 			served[f.Name] = true
 		}
@@ -91,7 +46,7 @@ func (s *Source) fileHazards(t *target, traits runtimeinfo.Traits, public []stri
 			continue
 		}
 		file := sample{name: f.Name}
-		if t.kind == directory { // another tool has filled an archive, usually with dependencies
+		if t.kind == directory || file.isSecret() { // another tool has filled an archive, usually with dependencies
 			file = sampleOf(t.files, f.Name)
 		}
 		name := s.nameOf(tree, f.Name)

@@ -2,14 +2,15 @@ package release
 
 import (
 	"context"
-	"os/exec"
 	"path"
 	"strings"
+
+	"github.com/covey-dev/covey/project/tool"
 )
 
 // gitCommit returns the commit that a directory has checked out, with "-dirty" if it differs from it.
 func gitCommit(ctx context.Context, dir string) string {
-	return git(ctx, dir, "describe", "--always", "--dirty", "--abbrev=40", "--exclude=*")
+	return tool.Git(ctx, dir, "describe", "--always", "--dirty", "--abbrev=40", "--exclude=*")
 }
 
 // project returns the Project of the spec. It is the same in every clone, whatever its place, protocol and credentials.
@@ -27,11 +28,11 @@ func (c *Config) project(ctx context.Context) string {
 
 // Project returns REPOSITORY:FOLDER for the covey.yaml in dir, or "" outside Git.
 func Project(ctx context.Context, dir string) string {
-	repository := projectOf(git(ctx, dir, "config", "--get", "remote.origin.url"))
-	if git(ctx, dir, "rev-parse", "--is-inside-work-tree") != "true" {
+	repository := projectOf(tool.Git(ctx, dir, "config", "--get", "remote.origin.url"))
+	if tool.Git(ctx, dir, "rev-parse", "--is-inside-work-tree") != "true" {
 		return repository
 	}
-	return repository + ":" + path.Clean(git(ctx, dir, "rev-parse", "--show-prefix"))
+	return repository + ":" + path.Clean(tool.Git(ctx, dir, "rev-parse", "--show-prefix"))
 }
 
 // projectOf names a repository as OWNER/NAME.
@@ -39,15 +40,4 @@ func projectOf(remote string) string {
 	remote, _, _ = strings.Cut(remote[strings.LastIndex(remote, "@")+1:], "?")
 	parts := strings.FieldsFunc(strings.ToLower(remote), func(r rune) bool { return r == '/' || r == ':' })
 	return strings.TrimSuffix(path.Join(parts[max(len(parts)-2, 0):]...), ".git")
-}
-
-// git returns a command's output, or "" if there is no Git or no repository.
-func git(ctx context.Context, dir string, args ...string) string {
-	if dir == "" {
-		return ""
-	}
-	cmd := exec.CommandContext(ctx, "git", append([]string{"-c", "core.fsmonitor=false"}, args...)...)
-	cmd.Dir = dir
-	out, _ := cmd.Output()
-	return strings.TrimSpace(string(out))
 }

@@ -91,7 +91,7 @@ func CheckFolder(ctx context.Context, c *client.Client, v *wire.Version, folder 
 	if err := errors.Join(c.Download(ctx, v, v.Spec.Artifacts[0].Arch, f), f.Close()); err != nil {
 		return fmt.Errorf("download the code to check its files: %w", err)
 	}
-	hazards, err := builder.PackagedHazards(f.Name(), folder)
+	hazards, err := builder.PackagedHazards(ctx, f.Name(), folder)
 	if err != nil || len(hazards) == 0 {
 		return err
 	}

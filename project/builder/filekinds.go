@@ -1,0 +1,125 @@
+package builder
+
+import (
+	"io"
+	"io/fs"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// This file tells what a file is, by its name and its first bytes.
+
+// maxKeyFile is the size up to which a file is searched for a private key.
+const maxKeyFile = 16 << 10
+
+// Parts of names.
+const (
+	// qualifier tells the copies of a file apart: a stage, an age, a date or a number.
+	qualifier = `(prod|production|live|stage|staging|dev|development|test|local|backup|bak|old|new|orig|save|copy|tmp|\d+)`
+	packed    = `(zip|tar|tgz|gz|bz2|xz|zst|7z|rar)`
+	settings  = `(json|ya?ml|toml|csv|ini|conf|cfg|properties|xml)`
+)
+
+var (
+	// copySuffix matches an ending that leaves a file what it was.
+	copySuffix = regexp.MustCompile(`(?i)([._ -]+` + qualifier + `|\.(txt|` + packed + `)|~| ?\(\d+\))$`)
+	// dataName matches a file that is neither code, a page nor a picture, and boilerplate one that any folder may have.
+	dataName    = regexp.MustCompile(`(?i)^[^.]+$|\.(txt|` + settings + `)$`)
+	boilerplate = regexp.MustCompile(`(?i)^(index|page-data|package|readme|license)(\.|$)`)
+
+	secretName = regexp.MustCompile(`(?i)^(id_(rsa|dsa|ecdsa|ed25519)|kubeconfig|\.?htpasswd|\.(pgpass|my\.cnf|netrc|pypirc|git-credentials|s3cfg|vault-token)` +
+		`|(` + qualifier + `[._-])?(credentials|secrets?)([ _-]` + qualifier + `)*((\.[\w-]+)*\.` + settings + `)?|client_secret.*\.json` +
+		`|\.env[._-].*|.*\.(env|key|p12|pfx|ppk|jks|kdbx|tfstate|tfvars|token))$`)
+	secretFolder = regexp.MustCompile(`(?i)(^|/)[._]?(secrets?|credentials)/`)
+	// A file with a variablesName is a secret only if it has an assignment.
+	variablesName = regexp.MustCompile(`(?i)(^|[._-])(env|vars)$`)
+	assignment    = regexp.MustCompile(`(?m)^\W*(export )?[A-Z][A-Z\d_]* ?=`)
+	// templateName matches a file that only shows which secrets to fill in.
+	templateName = regexp.MustCompile(`(?i)(^|[._-])(example|sample|template|schema)([._-]|$)`)
+	keyText      = regexp.MustCompile(`PRIVATE KEY( BLOCK)?-----(\s|\\n)+[\w+/]|\bAKIA[A-Z2-7]{16}\b`)
+	publicKey    = regexp.MustCompile(`(?s:-----BEGIN [A-Z ]*(PUBLIC KEY|CERTIFICATE).*?(-----END [A-Z ]*-----|$))|(ssh|ecdsa)-[\w-]+ AAAA.*`)
+
+	databaseName = regexp.MustCompile(`(?i)\.(sqlite3?|db3?|duckdb)(-wal|-journal)?$`)
+	dumpName     = regexp.MustCompile(`(?i)\.(sql|dump|dmp|pgdump|bson|rdb|mdb|accdb|bak|backup)$`)
+	archiveName  = regexp.MustCompile(`(?i)\.` + packed + `$`)
+	backupName   = regexp.MustCompile(`(?i)backup|dump`)
+	backupFolder = regexp.MustCompile(`(?i)(^|[/._-])(backup|dump)s?/`)
+	// downloadName matches an archive that is made for visitors: a compressed page, or a program with its version, such as tcpdump-4.9.tar.gz.
+	downloadName = regexp.MustCompile(`(?i)\.(html|css|m?js|svg)\.(gz|zst)$` +
+		`|([a-z](backup|dump)|(backup|dump)[_-]?[a-z]{2})[a-z_-]*[_-]v?\d{1,2}(\.(0|[1-9]\d?)){1,2}[._-][a-z]`)
+	phpName = regexp.MustCompile(`(?i)\.(php\d?|phtml)$`)
+	phpText = regexp.MustCompile(`(?i)<\?(php|=|\s)`)
+)
+
+// sample is a file's name, and its content up to maxKeyFile.
+type sample struct {
+	name, head string
+	whole      bool
+}
+
+// sampleOf follows a link, as a server would.
+func sampleOf(files fs.FS, name string) sample {
+	s := sample{name: name}
+	f, err := files.Open(name)
+	if err != nil {
+		return s // packing reports the error
+	}
+	defer f.Close() // read-only
+	head, _ := io.ReadAll(io.LimitReader(f, maxKeyFile+1))
+	s.head = string(head)
+	s.whole = len(head) <= maxKeyFile
+	return s
+}
+
+// named reports whether a pattern matches the file's name, or that of a file of which it is a copy, as a.sql.1.gz is of a.sql.
+func (s sample) named(pattern *regexp.Regexp) bool {
+	for name := path.Base(s.name); !pattern.MatchString(name); {
+		original := copySuffix.ReplaceAllString(name, "")
+		if original == name {
+			return false
+		}
+		name = original
+	}
+	return true
+}
+
+// isDataIn reports whether the file holds data, and lies below a folder that says what kind.
+func (s sample) isDataIn(folder *regexp.Regexp) bool {
+	return folder.MatchString(s.name) && s.named(dataName) && !boilerplate.MatchString(path.Base(s.name))
+}
+
+func (s sample) isSecret() bool {
+	byName := s.named(secretName) || s.isDataIn(secretFolder) || s.named(variablesName) && assignment.MatchString(s.head)
+	if byName && !templateName.MatchString(path.Base(s.name)) && !s.isPublicKey() {
+		return true
+	}
+	mayHoldKey := s.whole && (strings.Contains(s.head, "PRIVATE KEY") || strings.Contains(s.head, "AKIA"))
+	// AWS's documentation has access keys that end like this.
+	return mayHoldKey && slices.ContainsFunc(keyText.FindAllString(s.head, -1), func(key string) bool { return !strings.HasSuffix(key, "EXAMPLE") })
+}
+
+// isPublicKey reports whether the file has public keys or certificates, and nothing else.
+func (s sample) isPublicKey() bool {
+	rest := publicKey.ReplaceAllString(s.head, "")
+	return s.whole && rest != s.head && strings.TrimSpace(rest) == "" && !strings.Contains(s.head, "PRIVATE KEY")
+}
+
+func (s sample) isDatabase() bool {
+	return databaseName.MatchString(s.name) || strings.HasPrefix(s.head, "SQLite format 3\x00")
+}
+
+func (s sample) isBackup() bool {
+	base := path.Base(s.name)
+	if s.named(archiveName) && !downloadName.MatchString(base) && (backupName.MatchString(base) || backupFolder.MatchString(s.name)) {
+		return true
+	}
+	return s.named(dumpName) || s.named(databaseName) || s.isDataIn(backupFolder) || strings.HasPrefix(s.head, "PGDMP")
+}
+
+// isPHP tells config.php.inc from a saved page such as post.php.html by its content.
+func (s sample) isPHP() bool {
+	base := strings.ToLower(path.Base(s.name))
+	return s.named(phpName) || (strings.Contains(base, ".php") || strings.Contains(base, ".phtml")) && phpText.MatchString(s.head)
+}
