@@ -25,8 +25,8 @@ var (
 	password   = regexp.MustCompile(`(?i)Basic-Auth|password|connectionString|machineKey`)
 	// urlPath matches the parts of such a file that name pages, such as /reset-password.
 	urlPath = regexp.MustCompile(`/[\w.*%-]*|\burl="[^"?]*`)
-	// openRule matches a rule of Apache that keeps nobody out.
-	openRule = regexp.MustCompile(`(?im)^\s*(Require\s+all\s+granted|AuthType\s+None)\s*$`)
+	// openRule matches what keeps nobody out: Apache's open rules, and Azure's error pages.
+	openRule = regexp.MustCompile(`(?im)^\s*(Require\s+all\s+granted|AuthType\s+None)\s*$|"responseOverrides"\s*:\s*\{([^{}]|\{[^{}]*\})*\}`)
 )
 
 // Tree is a set of files that a package takes from one place.

@@ -70,6 +70,8 @@ func TestEveryPublicFolderGetsTheSameCheck(t *testing.T) {
 		{files{"www/staticwebapp.config.json": roles}, "rules:www/staticwebapp.config.json"},
 		{files{"staticwebapp.config.json": roles}, "rules:staticwebapp.config.json"},
 		{files{"staticwebapp.config.json": `{"navigationFallback": {"rewrite": "/index.html"}}`}, ""},
+		{files{"staticwebapp.config.json": `{"responseOverrides": {"404": {"statusCode": 404}}}`}, ""},
+		{files{"staticwebapp.config.json": `{"responseOverrides": {"404": {}}, "routes": [{"route": "/a", "statusCode": 404}]}`}, "rules:staticwebapp.config.json"},
 		{files{"www/_redirects": "/admin/* 200! Role=admin\n"}, "rules:www/_redirects"},
 		{files{"www/.htaccess": "# Require nothing, Gr\xfc\xdfe\nRewriteEngine On\n"}, ""},
 		{files{"www/admin/.htaccess": "require valid-user\n", "www/admin/a": "", ".coveyignore": ".htaccess"}, "rules:www/admin/.htaccess"},
