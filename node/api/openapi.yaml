@@ -3841,6 +3841,10 @@ components:
           description: Program and arguments that replace an image's ENTRYPOINT and CMD; command adds further arguments.
           type: string
         env: {additionalProperties: {type: string}, description: Environment variables., type: object}
+        flags:
+          description: '`flags` is the [DeployRequest.`flags`] of a staged version. With it, the plan reuses only a version that has recorded the same.'
+          items: {type: string}
+          type: array
         handler:
           description: 'Function to call: module.function for python and lambda, file.export for nodejs.'
           type: string

@@ -54,18 +54,51 @@ func updated(cfg *clusterpb.VersionConfig) []string {
 	return slices.DeleteFunc(slices.Clone(cfg.GetByHand()), isFlag)
 }
 
+// flagsOf returns the settings that a version's deploy took from flags, and whether it has recorded them.
+func flagsOf(cfg *clusterpb.VersionConfig) (names []string, recorded bool) {
+	names = []string{}
+	for _, entry := range cfg.GetByHand() {
+		if isFlag(entry) && entry != flagPrefix {
+			names = append(names, strings.TrimPrefix(entry, flagPrefix))
+		}
+	}
+	return names, slices.Contains(cfg.GetByHand(), flagPrefix)
+}
+
+// flagChanges lists the settings that have moved between the flags and the project's files since a version's deploy.
+// A version never changes, so it takes a new one to record that.
+func flagChanges(cfg *clusterpb.VersionConfig, flags []string) []wire.Change {
+	earlier, recorded := flagsOf(cfg)
+	from, to := map[string]string{}, map[string]string{}
+	for _, name := range slices.Concat(earlier, flags) {
+		from[name], to[name] = "files", "files"
+		if !recorded {
+			from[name] = "unknown"
+		}
+	}
+	for _, name := range earlier {
+		from[name] = "flag"
+	}
+	for _, name := range flags {
+		to[name] = "flag"
+	}
+	changes := diff(from, to)
+	for i, c := range changes {
+		changes[i].Setting = "origin of " + c.Setting
+	}
+	return changes
+}
+
 // reportFlags tells the client which settings of a function's live version came from flags. Only the client knows
 // whether it gives them again, so it is the one to ask.
 func (p *planner) reportFlags(function string) {
 	v := p.Version(function, p.live(function).GetVersion())
-	if v == nil || !slices.Contains(v.Config.GetByHand(), flagPrefix) {
+	if v == nil {
 		return
 	}
-	names := []string{}
-	for _, entry := range v.Config.GetByHand() {
-		if isFlag(entry) && entry != flagPrefix {
-			names = append(names, strings.TrimPrefix(entry, flagPrefix))
-		}
+	names, recorded := flagsOf(v.Config)
+	if !recorded {
+		return
 	}
 	if p.Flags == nil {
 		p.Flags = map[string][]string{}

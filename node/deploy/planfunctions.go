@@ -50,6 +50,9 @@ func (p *planner) function(name string, in wire.AppFunction, force bool) {
 		if len(step.Changes) == 0 && len(updated(v.Config)) > 0 {
 			step.Changes = adopted()
 		}
+		if len(step.Changes) == 0 && in.Flags != nil {
+			step.Changes = flagChanges(v.Config, *in.Flags)
+		}
 		if len(step.Changes) == 0 && !force {
 			p.useVersion(&clusterpb.LiveVersion{Function: name, Version: number})
 			return

@@ -20,7 +20,7 @@ func (s *Source) shellLine(opts Options) (*Code, error) {
 	m := s.Manifest
 	traits := runtimeinfo.Of(cmp.Or(m.Runtime, runtimeinfo.Exec))
 	runsShell := traits.Stdio && traits.Native
-	needsFiles := m.Handler != "" || m.Build != "" || len(m.Layers) > 0
+	needsFiles := m.Code != "" || m.Handler != "" || m.Build != "" || len(m.Layers) > 0
 	if !runsShell || needsFiles {
 		return nil, project.Inputf("a function without files is only a line of shell for the runtime exec; name a PATH after the NAME")
 	}

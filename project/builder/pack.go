@@ -88,6 +88,8 @@ func (t *target) archives(ctx context.Context, deps []dependencies, opts Options
 	switch {
 	case t.packErr != nil:
 		return nil, t.packErr
+	case len(t.names)+len(t.generated) == 0 && t.command != "":
+		return nil, project.Inputf("%s: there are no files to deploy; for a line of shell, run `covey deploy NAME --command LINE` without a path", t.path)
 	case len(t.names)+len(t.generated) == 0:
 		return nil, project.Inputf("%s: there are no files to deploy", t.path)
 	}

@@ -13,6 +13,28 @@ import (
 // maxDropped is how many settings a question names.
 const maxDropped = 10
 
+// requestFlagRecords adds the flags to each function of the spec whose version the plan would reuse, although its record of flags
+// would mislead the next deploy. It reports whether there are any. Only a plan tells whether the nodes take flags.
+func (r *Release) requestFlagRecords() (requested bool) {
+	if !r.Plan.RecordsFlags {
+		return false
+	}
+	flags := append([]string{}, r.Flags...)
+	slices.Sort(flags)
+	flags = slices.Compact(flags)
+	for name, function := range r.Spec.Functions {
+		earlier, recorded := r.Plan.Flags[name]
+		// Without a record, compareFlags notices every loss but a return to the file's value. Only that is worth a restart.
+		misleads := recorded && !slices.Equal(earlier, flags) || !recorded && r.Overrides
+		if misleads && r.Plan.Versions[name] != 0 {
+			function.Flags = &flags
+			r.Spec.Functions[name] = function
+			requested = true
+		}
+	}
+	return requested
+}
+
 // compareFlags adds a risk for each function that would lose what an earlier deploy took from its flags. A deploy
 // without a covey.yaml must also confirm that it drops what came from one.
 func (r *Release) compareFlags() {

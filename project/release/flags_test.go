@@ -37,3 +37,30 @@ func TestWithoutARecordOfFlagsOnlyARemovalIsARisk(t *testing.T) {
 		}
 	}
 }
+
+func TestAnUnchangedFunctionGetsAVersionOnlyIfItsRecordWouldMislead(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		earlier, flags             []string
+		overrides, oldNodes, wants bool
+	}{
+		"same flags":              {earlier: []string{"env.A", "memory"}, flags: []string{"memory", "env.A", "env.A"}},
+		"moved to a flag":         {earlier: []string{}, flags: []string{"memory"}, wants: true},
+		"moved to the file":       {earlier: []string{"memory"}, wants: true},
+		"no record":               {flags: []string{"memory"}},
+		"no record, and override": {flags: []string{"memory"}, overrides: true, wants: true},
+		"nodes that refuse flags": {earlier: []string{"memory"}, oldNodes: true},
+	} {
+		r := &Release{
+			Config: Config{Flags: c.flags, Overrides: c.overrides},
+			Spec:   wire.AppSpec{Functions: map[string]wire.AppFunction{"api": {}}},
+			Plan:   &wire.Plan{Versions: map[string]uint64{"api": 1}, RecordsFlags: !c.oldNodes},
+		}
+		if c.earlier != nil {
+			r.Plan.Flags = map[string][]string{"api": c.earlier}
+		}
+		if got := r.requestFlagRecords(); got != c.wants || got != (r.Spec.Functions["api"].Flags != nil) {
+			t.Errorf("%s: got %v, %+v", name, got, r.Spec.Functions["api"].Flags)
+		}
+	}
+}

@@ -42,6 +42,48 @@ func TestIntegrationVariablesFromFlagsAreNeitherDroppedNorPackaged(t *testing.T)
 	o.do("deploy %s --env-file %[1]s/live --network none", dir)
 }
 
+func TestIntegrationADeployRecordsItsFlagsEvenIfNoValueChanges(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	_, o := pythonCluster(t)
+	dir := folder(t, "main.py", "def handler(event, context): pass\n")
+	describe := func(settings string) {
+		check(t, os.WriteFile(dir+"/covey.yaml", []byte("name: api\n"+settings), 0o644))
+	}
+	describe("network: none\nenv: {A: '1'}")
+	o.do("deploy %s", dir)
+	describe("")
+	o.expect(true, "api:2", "deploy %s --network none -e A=1", dir)
+	o.expect(true, "api:2", "deploy %s -e A=1 --network none -e A=1", dir)
+	o.expect(false, "(env.A, network;", "deploy %s", dir)
+
+	describe("network: none\nenv: {A: '1'}")
+	o.expect(true, "api:3", "deploy %s", dir)
+	o.expect(true, "api:3", "deploy %s", dir)
+	describe("env: {A: '2'}")
+	o.expect(true, "api:4", "deploy %s", dir)
+
+	// The values may move to the file of a whole app too.
+	o.do("deploy %s -e A=3", dir)
+	for _, value := range []string{"3", "4"} {
+		check(t, os.WriteFile(dir+"/covey.yaml", []byte("app: default\nfunctions: {api: {code: ., env: {A: '"+value+"'}}}"), 0o644))
+		o.do("deploy %s", dir)
+	}
+}
+
+func TestIntegrationALineOfShellHasTheSettingsOfTheFileThatDescribesIt(t *testing.T) {
+	testenv.Slow(t)
+	testenv.Root(t)
+	t.Parallel()
+	o := execNode(t)
+	const deploy = `cd %s && covey deploy %s --command 'echo "[$WORD]" | tr a-z A-Z' && covey invoke %[2]s -d 1`
+	dir := folder(t, "covey.yaml", "name: shout\nenv: {WORD: hi}", "README.md", "A line.")
+	o.script(true, "[HI]", deploy, dir, "shout")
+	o.script(true, "[]", deploy, dir, "other")
+	o.script(false, "name a PATH", deploy, folder(t, "covey.yaml", "name: shout\ncode: src", "src/run", ""), "shout")
+	o.script(false, "netwrk", deploy, folder(t, "covey.yaml", "name: shout\nnetwrk: none"), "shout")
+}
+
 func TestIntegrationADatabaseFileRefusesOnlyADeploy(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()

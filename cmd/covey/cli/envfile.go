@@ -10,9 +10,8 @@ import (
 	"github.com/covey-dev/covey/internal/textfile"
 )
 
-// readEnvFiles returns the variables of dotenv files in their order, as NAME=VALUE.
-func readEnvFiles(paths []string) (all []string, _ error) {
-	defined := map[string]bool{}
+// readEnvFiles returns the variables of dotenv files in their order, as NAME=VALUE. defined has the function's other variables.
+func readEnvFiles(paths []string, defined map[string]bool) (all []string, _ error) {
 	for _, path := range paths {
 		text, err := textfile.ReadFile(path)
 		if err != nil {
@@ -28,12 +27,15 @@ func readEnvFiles(paths []string) (all []string, _ error) {
 }
 
 // parseEnv reads the dotenv format. Unlike the libraries for it, it expands nothing, because that corrupts
-// a password with a dollar sign. It adds the file's names to defined, and refuses $NAME for any name there, since
-// the author expects an expansion. An error has the line's number but not its text, which may be a secret.
+// a password with a dollar sign. It adds the file's names to defined. It refuses $NAME for any name there, and every ${NAME},
+// since the author expects an expansion. An error has the line's number but not its text, which may be a secret.
 func parseEnv(text string, defined map[string]bool) (variables []string, _ error) {
 	assignment := regexp.MustCompile(`^(?:export[ \t]+)?([A-Za-z_][\w.-]*)[ \t]*=`)
 	reference := regexp.MustCompile(`\$\{?([A-Za-z_]\w*)`)
-	type use struct{ name, rest string }
+	type use struct {
+		name, rest string
+		braced     bool
+	}
 	var uses []use
 	rest := text
 	line := func() int { return 1 + strings.Count(strings.TrimSuffix(text, rest), "\n") }
@@ -57,15 +59,18 @@ func parseEnv(text string, defined map[string]bool) (variables []string, _ error
 		variables = append(variables, match[1]+"="+value)
 		defined[match[1]] = true
 		// Other programs expand nothing in single quotes either.
-		if !strings.HasPrefix(strings.TrimLeft(rest[len(match[0]):], " \t"), "'") {
-			for _, name := range reference.FindAllStringSubmatch(value, -1) {
-				uses = append(uses, use{name[1], rest})
+		if written := strings.TrimLeft(rest[len(match[0]):], " \t"); !strings.HasPrefix(written, "'") {
+			lastBrace := strings.LastIndexByte(value, '}')
+			for _, at := range reference.FindAllStringSubmatchIndex(value, -1) {
+				// Backticks are the way to write a template that has a single quote.
+				braced := value[at[0]+1] == '{' && at[1] <= lastBrace && written[0] != '`'
+				uses = append(uses, use{value[at[2]:at[3]], rest, braced})
 			}
 		}
 		rest = after
 	}
 	for _, u := range uses {
-		if defined[u.name] {
+		if u.braced || defined[u.name] {
 			rest = u.rest
 			return nil, fmt.Errorf("line %d: the value refers to %s, but Covey expands no variables; write the value out, or put it in single quotes to keep the $", line(), u.name)
 		}

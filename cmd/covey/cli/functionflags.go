@@ -1,8 +1,10 @@
 package cli
 
 import (
+	"encoding/json"
 	"maps"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -17,8 +19,9 @@ import (
 type functionFlags struct {
 	settings settingFlags
 	envFiles []string
-	// given is [release.Config.Flags], once load has applied the flags.
-	given []string
+	// given and overrides are [release.Config.Flags] and [release.Config.Overrides], once load has applied the flags.
+	given     []string
+	overrides bool
 }
 
 func (f *functionFlags) register(cmd *cobra.Command, settings setting.List) {
@@ -63,11 +66,17 @@ func (f *functionFlags) load(sess *session, path, profile string) (*manifest.App
 }
 
 func (f *functionFlags) apply(src *builder.Source) error {
+	inFile := statedValues(src.Manifest)
 	flags, err := f.override(src.Manifest)
 	if err != nil {
 		return err
 	}
 	f.given = flags.names()
+	applied := statedValues(src.Manifest)
+	f.overrides = slices.ContainsFunc(f.given, func(name string) bool {
+		value, stated := inFile[name]
+		return stated && value != applied[name]
+	})
 	src.Selection.EnvFiles = f.envFiles
 	// Paths in flags are relative to the working directory, not to covey.yaml.
 	if flags.Has(setting.Setting{Name: "image"}) {
@@ -81,11 +90,32 @@ func (f *functionFlags) apply(src *builder.Source) error {
 	return nil
 }
 
+// statedValues returns the settings that m has, under the names that [settingFlags.names] uses.
+func statedValues(m *manifest.Manifest) map[string]string {
+	values := map[string]string{}
+	for _, s := range m.Settings() {
+		if entries, ok := s.Get().(map[string]string); ok {
+			for key, value := range entries {
+				values[s.Flag()+"."+key] = value
+			}
+		} else if s.IsSet() {
+			text, _ := json.Marshal(s.Get()) // a setting holds only texts and numbers, or pointers to them
+			values[s.Flag()] = string(text)
+		}
+	}
+	return values
+}
+
 // override applies the flags to m and returns them.
 func (f *functionFlags) override(m *manifest.Manifest) (settingFlags, error) {
 	flags := maps.Clone(f.settings)
 	if len(f.envFiles) > 0 {
-		lines, err := readEnvFiles(f.envFiles)
+		defined := map[string]bool{}
+		for _, text := range slices.Concat(flags["env"].texts, slices.Collect(maps.Keys(m.Env))) {
+			name, _, _ := strings.Cut(text, "=")
+			defined[name] = true
+		}
+		lines, err := readEnvFiles(f.envFiles, defined)
 		if err != nil {
 			return nil, err
 		}

@@ -37,6 +37,8 @@ type AppFunction struct {
 	FunctionSpec
 	// Version is the staged version that the plan has asked for. It is 0 in the request for that plan.
 	Version uint64 `json:"version,omitempty"`
+	// Flags is the [DeployRequest.Flags] of a staged version. With it, the plan reuses only a version that has recorded the same.
+	Flags *[]string `json:"flags,omitempty"`
 }
 
 // AppSource is a source of an [AppSpec].
