@@ -116,7 +116,7 @@ func TestAProgramThatLeavesFilesHasNoResultOnStandardOutput(t *testing.T) {
 	t.Parallel()
 	o := execNode(t)
 	o.do("bucket create out")
-	o.deployLine("tidy", `if grep -q "  " "$1"; then sed -i "s/  */ /g" "$1"; else cat "$1" >&2; grep -v silent "$1" | tr @ '\0'; fi; true`)
+	o.deployLine("tidy", `if grep -q "  " "$1"; then sed -i "s/  */ /g" "$1"; else cat "$1" >&2; sed /silent/d "$1" | tr @ '\0'; fi`)
 	for i, tc := range []struct {
 		inputs  []string
 		succeed bool
