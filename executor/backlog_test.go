@@ -39,7 +39,7 @@ func onTwoCPUs(t *testing.T, computing bool, test func(*testing.T, *rig)) {
 func (r *rig) offer(t *testing.T, spec *Spec, id string, length time.Duration) (admitted []<-chan error) {
 	for end := time.Now().Add(length); time.Now().Before(end); {
 		req := request(id)
-		req.Queue = "async/default/hello"
+		req.Event = &plugins.Event{Queue: "async/default/hello"}
 		result := r.begin(t, spec, req)
 		select {
 		case err := <-result:
@@ -185,7 +185,7 @@ func TestEventThatFailsByItselfIsNotCrowded(t *testing.T) {
 			onTwoCPUs(t, false, func(t *testing.T, r *rig) {
 				spec := testSpec(shared)
 				req := request("hang")
-				req.Queue = "async/default/hello"
+				req.Event = &plugins.Event{Queue: "async/default/hello"}
 				result := r.begin(t, spec, req)
 				meanwhile(t, r, spec)
 				if err := <-result; err == nil || errors.Is(err, ErrCrowded) {

@@ -179,7 +179,7 @@ func TestInstanceRefusalReachesCaller(t *testing.T) {
 // deliver is call for an event, which the end of ctx cancels.
 func (r *rig) deliver(ctx context.Context, spec *Spec, id string) error {
 	event := request(id)
-	event.Queue = "orders"
+	event.Event = &plugins.Event{Queue: "orders"}
 	resp, err := r.Invoke(ctx, spec, event)
 	resp.Release()
 	return err

@@ -187,7 +187,9 @@ func (s *Spec) sized(memory int64) *Spec {
 
 // Invoke runs the call through the executor.
 func (f *target) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Result, error) {
-	call.Queue = f.queue
+	if f.queue != "" {
+		call.Event = &plugins.Event{Queue: f.queue}
+	}
 	if call.InputFile != "" {
 		data, err := os.ReadFile(call.InputFile)
 		if err != nil {

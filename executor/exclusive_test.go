@@ -40,7 +40,7 @@ func TestExclusiveCallEndsOnlyOnceItsHandlerHasStopped(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
-				if call.Exclusive {
+				if call.Delivery().Exclusive {
 					return c.handler(ctx, f, call)
 				}
 				select {
@@ -59,7 +59,7 @@ func TestExclusiveCallEndsOnlyOnceItsHandlerHasStopped(t *testing.T) {
 				ctx, cancel := context.WithCancel(t.Context())
 				defer time.AfterFunc(c.cancel, cancel).Stop()
 				began, req := time.Now(), request("ordered")
-				req.Exclusive = true
+				req.Event = &plugins.Event{Queue: "orders", Exclusive: true}
 				resp, err := r.Invoke(ctx, spec, req)
 				if err == nil {
 					<-ctx.Done()
@@ -94,7 +94,7 @@ func TestOnlyACancelledJobGetsItsStopTimeout(t *testing.T) {
 					ctx, cancel := context.WithCancelCause(t.Context())
 					time.AfterFunc(time.Second, func() { cancel(cause) })
 					cancelled, req := time.Now().Add(time.Second), request("job")
-					req.Exclusive = true
+					req.Event = &plugins.Event{Queue: "orders", Exclusive: true}
 					_, err := r.Invoke(ctx, testSpec(func(s *Spec) { s.Runtime, s.StopTimeout = runtime, stopTimeout }), req)
 					if took := time.Since(cancelled); took != want || r.l.living() != 0 {
 						t.Errorf("it ended after %v with %v and %d instances, want %v", took, err, r.l.living(), want)

@@ -212,7 +212,7 @@ func (e *Executor) Invoke(ctx context.Context, spec *Spec, req *plugins.Call) (*
 		if err != nil {
 			return nil, err
 		}
-		if req.Backlog && req.Queue == "" && attempt == 0 {
+		if req.Backlog && req.Synchronous() && attempt == 0 {
 			p.countNested(1)
 			defer p.countNested(-1)
 		}
@@ -221,7 +221,7 @@ func (e *Executor) Invoke(ctx context.Context, spec *Spec, req *plugins.Call) (*
 			return nil, err
 		}
 		share := 0
-		if entered != nil && req.Queue != "" {
+		if entered != nil && !req.Synchronous() {
 			share = entered.share()
 		}
 		g, err := p.acquire(ctx, req, share)

@@ -300,7 +300,7 @@ func TestPluginThatHangsIsKilled(t *testing.T) {
 			result := make(chan error, 1)
 			go func() {
 				event := request("hang")
-				event.Queue = "orders"
+				event.Event = &plugins.Event{Queue: "orders"}
 				_, err := r.Invoke(ctx, r.spec, event)
 				result <- err
 			}()

@@ -103,7 +103,7 @@ func TestEventThatAHandoverCutsOffIsInterrupted(t *testing.T) {
 	onFakes(t, owners(time.Hour, &replaced), func(t *testing.T, r *rig) {
 		time.AfterFunc(time.Second, func() { replaced.Store(true) })
 		event := request("event")
-		event.Queue = "queue/default/jobs"
+		event.Event = &plugins.Event{Queue: "queue/default/jobs"}
 		if _, err := r.Invoke(t.Context(), testSpec(ownsData), event); !errors.Is(err, plugins.ErrInterrupted) {
 			t.Errorf("got %v", err)
 		}
@@ -117,7 +117,7 @@ func TestEventThatBlocksAnOwnerLosesAnAttempt(t *testing.T) {
 		l.hung = func(context.Context, time.Time) bool { return true }
 	}, func(t *testing.T, r *rig) {
 		event := request("event")
-		event.Queue = "queue/default/jobs"
+		event.Event = &plugins.Event{Queue: "queue/default/jobs"}
 		if _, err := r.Invoke(t.Context(), testSpec(ownsData), event); !errors.As(err, new(*plugins.ExitError)) {
 			t.Errorf("got %v", err)
 		}

@@ -49,7 +49,7 @@ func fetchStored(_ context.Context, in *plugins.Input, file io.Writer) (release 
 }
 
 func eventWith(in *plugins.Input) *plugins.Call {
-	return &plugins.Call{Invoke: frame.Invoke{RequestID: "large"}, Queue: "calls", Input: in}
+	return &plugins.Call{Invoke: frame.Invoke{RequestID: "large"}, Event: &plugins.Event{Queue: "calls"}, Input: in}
 }
 
 func TestInputIsRefusedForGoodByARuntimeThatCannotReadIt(t *testing.T) {
@@ -173,7 +173,7 @@ func TestIntegrationPayloadsLargerThanMemoryPassThrough(t *testing.T) {
 				t.Errorf("%v: wrong output for a large payload: %v", tc, err)
 			}
 			var small bytes.Buffer
-			if err := run(&plugins.Call{Queue: "calls", Body: []byte("small")}, &small); err != nil || small.String() != "mall" {
+			if err := run(&plugins.Call{Event: &plugins.Event{Queue: "calls"}, Body: []byte("small")}, &small); err != nil || small.String() != "mall" {
 				t.Errorf("%v: got %q and %v for a small payload", tc, small.String(), err)
 			}
 		})

@@ -46,7 +46,7 @@ func (ws *waiters) get(req *plugins.Call) *waiter {
 
 func classOf(req *plugins.Call) scale.Class {
 	switch {
-	case req.Queue != "":
+	case !req.Synchronous():
 		return scale.Event
 	case req.Backlog:
 		return scale.Nested

@@ -291,7 +291,7 @@ func TestCallsShareARealInstanceSafely(t *testing.T) {
 	spec := realSpec("conformance", func(s *Spec) { s.Max, s.Concurrency = 1, 4 }).sized(0)
 	invoke := func(ctx context.Context, op string) error {
 		req := operation(t, op, program.Input{Op: op, Type: "barrier"})
-		req.Queue, req.Depth = "orders", 3
+		req.Event, req.Depth = &plugins.Event{Queue: "orders"}, 3
 		resp, err := e.Invoke(ctx, spec, req)
 		resp.Release()
 		return err

@@ -96,7 +96,7 @@ func (l *functionLimiter) enter(ctx context.Context, spec *Spec, req *plugins.Ca
 		l.running.Add(1)
 		l.mu.Unlock()
 		return nil
-	case share > 0 && spec.Queue > 0 && req.Queue != "": // here it would count as running, while another node may have room
+	case share > 0 && spec.Queue > 0 && !req.Synchronous(): // here it would count as running, while another node may have room
 		l.mu.Unlock()
 		return ErrBacklogged
 	case share == 0 || queueFull:

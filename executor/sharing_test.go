@@ -134,7 +134,7 @@ func TestHungCallReplacesASharedInstance(t *testing.T) {
 				defer cancel()
 				req, began := request("hang"), time.Now()
 				if name == "cancellation" {
-					req.Queue = "orders"
+					req.Event = &plugins.Event{Queue: "orders"}
 					time.AfterFunc(time.Second, cancel)
 				} else {
 					ends += cancelGrace // the handler's time to return

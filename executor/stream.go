@@ -77,7 +77,7 @@ func (st *stream) finish(err error) {
 	switch {
 	case !errors.Is(err, io.EOF):
 		aborted := abortedStream{error: err, inner: st.inner}
-		event, id := s.call.Queue != "", s.call.RequestID // the next call may have the slot after fail
+		event, id := !s.call.Synchronous(), s.call.RequestID // the next call may have the slot after fail
 		if st.err = s.fail(st.ctx, aborted, took); st.exclusive && (st.ctx.Err() != nil || errors.Is(st.err, plugins.ErrTimeout)) {
 			s.in.awaitStop(st.ctx, aborted)
 		}

@@ -50,23 +50,13 @@ type Call struct {
 	Session  uint64
 	// Caller is the ID of the token, or the name of the function, that made the call.
 	Caller string
-	// Queue is the queue that delivered the event. It is empty for a synchronous call.
-	Queue string
-	// Leased means that the broker has chosen this node for the event, so only affinity forwards it.
-	Leased bool
-	// Extra means that the lease has had a call already, so the broker has not counted this one against the function's rate.
-	Extra bool
-	// Draw replaces a missing Key in choosing the version of a weighted alias, so that the broker can foresee it.
-	Draw string
+	// Event is set if the call delivers one. It is nil for a synchronous call.
+	Event *Event
 	// Backlog marks a nested call that an event has led to. It comes after clients' calls, and waits
 	// within its deadline instead of being refused.
 	Backlog bool
 	// Watched marks the call of a map, which gets more time unless the function's owner has set a timeout.
 	Watched bool
-	// Exclusive means that this node holds an exclusive lease on the event, which a job requires.
-	Exclusive bool
-	// Earlier is the number of attempts in previous deliveries. Attempt continues from it.
-	Earlier uint32
 	// Deadline is when the caller stops waiting, or zero. It does not shorten a call that has begun:
 	// the executor then replaces it with the end of the version's timeout. It is a field because a
 	// context with a deadline would cost a timer per call.
@@ -103,10 +93,6 @@ func NewCall(id, app, function, contentType string, body []byte) Call {
 	}
 	return Call{Invoke: frame.Invoke{RequestID: id, App: app, Function: function, ContentType: contentType}, Body: body}
 }
-
-// Synchronous reports whether the call has a caller, who may disconnect. Any other call delivers
-// an event, and its context ends only if it must stop.
-func (c *Call) Synchronous() bool { return c.Queue == "" && !c.Exclusive }
 
 // BytesIn returns the size of the payload. Of an Upload, it counts what has been read so far.
 func (c *Call) BytesIn() int64 { return int64(len(c.Body)) + c.Input.Bytes() + c.Upload.Count() }
@@ -154,7 +140,7 @@ type Result struct {
 	Execution, ExecutionARN string
 	// Cold reports that the call waited for an instance to start.
 	Cold bool
-	// Attempts is how many times the call may have run, not counting Call.Earlier.
+	// Attempts is how many times the call may have run, not counting Event.Earlier.
 	Attempts int
 	// Steps break down the call's duration, in order.
 	Steps []Step

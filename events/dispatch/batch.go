@@ -322,9 +322,9 @@ func (b *batch) request(indexes ...int) (*plugins.Call, error) {
 		fence = max(fence, t.GetLease().GetFence())
 	}
 	for _, d := range deliveries {
-		req.Exclusive = req.Exclusive || d.GetLease().GetExclusive()
+		req.Event.Exclusive = req.Event.Exclusive || d.GetLease().GetExclusive()
 		req.Depth = max(req.Depth, depthOf(d.GetMessage()))
-		req.Earlier = max(req.Earlier, d.GetLease().GetAttempt()-1)
+		req.Event.Earlier = max(req.Event.Earlier, d.GetLease().GetAttempt()-1)
 	}
 	p, err := b.payload(deliveries)
 	if err != nil {
@@ -434,7 +434,7 @@ func (b *batch) invokeOnce(ctx context.Context, req *plugins.Call, avoid string,
 	b.d.calls.Add(1)
 	defer b.d.calls.Add(-1)
 	start := time.Now()
-	req.Extra = b.began > 0
+	req.Event.Extra = b.began > 0
 	resp, node, err := b.d.cfg.Invoker.Deliver(ctx, req, avoid)
 	defer resp.Release()
 	o := classify(resp, err)

@@ -145,9 +145,8 @@ func (b *batch) callOf(d *eventspb.Delivery) *plugins.Call {
 	m := d.GetMessage()
 	call := plugins.NewCall(m.GetId(), rule.App, rule.Function, "", nil)
 	attrs := m.GetAttributes()
-	call.Qualifier, call.Key, call.Draw = rule.Route(m, d.GetLease().GetAttempt())
-	call.Queue = b.queue
-	call.Leased = b.leased
+	call.Event = &plugins.Event{Queue: b.queue, Leased: b.leased}
+	call.Qualifier, call.Key, call.Event.Draw = rule.Route(m, d.GetLease().GetAttempt())
 	call.Trace = attrs[events.AttrTrace]
 	call.Caller = attrs[events.AttrCaller]
 	call.Depth = depthOf(m)

@@ -222,7 +222,7 @@ func TestSuccessIsSettledWithItsResult(t *testing.T) {
 			t.Fatalf("left: %v", left)
 		}
 		req := b.requests()[0]
-		if req.RequestID != "r1" || req.Qualifier != "beta" || req.Trace != "00-trace" || req.Caller != "token" || req.Key != "k" || req.Depth != 2 || req.Queue != asyncF {
+		if req.RequestID != "r1" || req.Qualifier != "beta" || req.Trace != "00-trace" || req.Caller != "token" || req.Key != "k" || req.Depth != 2 || req.Event.Queue != asyncF {
 			t.Errorf("request %+v", req)
 		}
 		if req.Execution != "" || len(req.Attributes) != 2 || req.Attributes.Get("sender-covey-execution") != "forged" || req.Attributes.Get("width") != "200" {
@@ -270,7 +270,7 @@ func TestFailuresAreRetriedThenDeadLettered(t *testing.T) {
 		if len(left) != 1 || left[0].GetState() != eventspb.State_STATE_DEAD || !strings.Contains(left[0].GetReason(), "Boom") {
 			t.Fatalf("left: %v", left)
 		}
-		if b.invoked() != 3 || b.requests()[2].Earlier != 2 {
+		if b.invoked() != 3 || b.requests()[2].Event.Earlier != 2 {
 			t.Errorf("%d calls, the last %+v", b.invoked(), b.requests()[b.invoked()-1])
 		}
 		if r := b.result(t, "r1"); r.Status != StatusFailed || r.Attempts != 3 || !strings.Contains(string(r.Error), "Boom") || r.Finished.Sub(begun) > time.Minute {

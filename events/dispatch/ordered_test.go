@@ -97,7 +97,7 @@ func TestLosingOneExclusiveLeaseCancelsItsBatch(t *testing.T) {
 		}}
 		b.d.cfg.Rules = func(string) *Rule { return &Rule{App: "default", Function: "f", Retry: DefaultRetry()} }
 		b.invoke = func(ctx context.Context, call *plugins.Call) (*plugins.Result, error) {
-			if !call.Exclusive || len(call.Attributes) != 2 || call.Attributes.Get("sender-fencing-token") != "99" || call.Attributes.Get("fencing-token") != "7" {
+			if !call.Event.Exclusive || len(call.Attributes) != 2 || call.Attributes.Get("sender-fencing-token") != "99" || call.Attributes.Get("fencing-token") != "7" {
 				t.Errorf("the call is %+v", call)
 			}
 			brief, cancel := context.WithTimeout(t.Context(), time.Second)

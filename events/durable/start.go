@@ -32,7 +32,7 @@ func (e *Engine) Invoke(ctx context.Context, v *state.Version, call *plugins.Cal
 	defer e.callers.Add(-1)
 	name := cmp.Or(call.Execution, call.RequestID)
 	switch _, notULID := ulid.ParseStrict(name); {
-	case call.Execution == "" && call.Queue != "": // a redelivery might be batched differently
+	case call.Execution == "" && !call.Synchronous(): // a redelivery might be batched differently
 		return nil, plugins.WithMessage(plugins.ErrNotStarted, "the function became durable while the event was being delivered")
 	case call.Execution == "" && notULID != nil: // callers may reuse their own IDs
 		name = dispatch.ExecutionName("request "+call.Caller+" "+name, call.Body)
@@ -44,24 +44,24 @@ func (e *Engine) Invoke(ctx context.Context, v *state.Version, call *plugins.Cal
 		return nil, err
 	}
 	// A caller that waits keeps its body in memory. In the app's share, it would starve its own execution.
-	if hold := budget.From(ctx); hold.Trusted() && !call.Detach && call.Queue == "" {
+	if hold := budget.From(ctx); hold.Trusted() && !call.Detach && call.Synchronous() {
 		if err := hold.Assign(budget.App, call.App+"/waiting"); err != nil {
 			return nil, err
 		}
 	}
-	head := &durablepb.Execution{Name: name, Qualifier: call.Qualifier, Queue: call.Queue, Trace: call.Trace, Caller: call.Caller, Depth: uint32(call.Depth)}
-	if call.Detach && call.Queue == "" {
+	head := &durablepb.Execution{Name: name, Qualifier: call.Qualifier, Queue: call.Delivery().Queue, Trace: call.Trace, Caller: call.Caller, Depth: uint32(call.Depth)}
+	if call.Detach && call.Synchronous() {
 		head.Queue = events.Name(events.KindAsync, call.App, call.Function)
 	}
 	head, created, err := e.start(ctx, v, head, input, nil)
-	if err != nil && call.Queue != "" { // the event waits, and its name makes any repetition harmless
+	if err != nil && !call.Synchronous() { // the event waits, and its name makes any repetition harmless
 		return nil, busy(v, err.Error())
 	} else if err != nil {
 		return nil, err
 	}
 	res := &plugins.Result{Version: head.Version, Execution: head.Name, ExecutionARN: ARN(head), Attempts: 1}
 	res.ContentType = "application/json"
-	if call.Detach || call.Queue != "" {
+	if call.Detach || !call.Synchronous() {
 		res.Body = fmt.Appendf(nil, `{"execution":%q}`, head.Name)
 		return res, nil
 	}

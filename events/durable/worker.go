@@ -178,10 +178,9 @@ func (w *worker) record(ctx context.Context, apply rule) error {
 func (w *worker) newCall(h *durablepb.Execution, to *durablepb.Target, body []byte) *plugins.Call {
 	call := plugins.NewCall(w.requestID, to.App, to.Function, "application/json", body)
 	call.Qualifier = strconv.FormatUint(to.Version, 10)
-	call.Queue = w.task.GetLease().GetQueue()
+	call.Event = &plugins.Event{Queue: w.task.GetLease().GetQueue(), Earlier: w.task.GetLease().GetAttempt() - 1}
 	// A repair may have changed the version since the message was placed.
-	call.Leased = w.task.GetMessage().GetAttributes()[events.AttrRuns] == versionKey(to.App, to.Function, to.Version).String()
-	call.Earlier = w.task.GetLease().GetAttempt() - 1
+	call.Event.Leased = w.task.GetMessage().GetAttributes()[events.AttrRuns] == versionKey(to.App, to.Function, to.Version).String()
 	call.Trace = h.Trace
 	call.Caller = h.Caller
 	call.Depth = uint8(h.Depth)

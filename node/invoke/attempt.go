@@ -26,7 +26,7 @@ const retryAfter = time.Second
 // attempt sends the call until a node serves it or no retry is allowed.
 func (r *run) attempt(ctx context.Context) (*plugins.Result, error) {
 	for {
-		if r.call.Queue != "" && r.path.cfg.Closed() {
+		if !r.call.Synchronous() && r.path.cfg.Closed() {
 			return nil, plugins.ErrDraining // an event that began elsewhere now would only be interrupted
 		}
 		if r.followLive() {
@@ -89,7 +89,7 @@ func (r *run) conclude(ctx context.Context, resp *plugins.Result, err error) (*p
 		return nil, &plugins.UnknownOutcomeError{Function: r.target.name, Err: err}
 	case refused:
 	}
-	if r.call.Queue != "" && (errors.Is(err, executor.ErrQueueFull) || errors.Is(err, executor.ErrPreparing)) {
+	if !r.call.Synchronous() && (errors.Is(err, executor.ErrQueueFull) || errors.Is(err, executor.ErrPreparing)) {
 		return nil, r.saturated()
 	}
 	return nil, r.noNodeError(err)
@@ -211,7 +211,7 @@ func (r *run) noNodeError(last error) error {
 // waitsForMachine reports whether an event was refused, and its function selects no permanent node. That
 // happens while there is none, but also just after one has vanished, and until a new one has its shares.
 func (r *run) waitsForMachine(err error) bool {
-	if err == nil || r.call.Queue == "" || r.target == nil {
+	if err == nil || r.call.Synchronous() || r.target == nil {
 		return false
 	}
 	_, busy := errors.AsType[*plugins.BusyError](err)
@@ -235,7 +235,7 @@ func (r *run) send(ctx context.Context, d scheduler.Decision) (*plugins.Result, 
 		p.cfg.Placer.Sent(d)
 	}
 	r.call.Version = uint64(r.target.version.Key.Number)
-	r.call.Attempt = r.call.Earlier + number
+	r.call.Attempt = r.call.Delivery().Earlier + number
 	r.call.Force = d.Force
 	var resp *plugins.Result
 	var load *capacity.Load
@@ -413,7 +413,7 @@ func (p *Path) local(ctx context.Context, t *target, call *plugins.Call) (*plugi
 			}
 		}
 		// Unless this path retries the call, report the instance's exit like a panic.
-		if !t.idempotent || staysHere(call, t.version) || failure.Type == plugins.TypeMemoryPressure && call.Queue != "" {
+		if !t.idempotent || staysHere(call, t.version) || failure.Type == plugins.TypeMemoryPressure && !call.Synchronous() {
 			err = failure
 		}
 	}
@@ -422,7 +422,7 @@ func (p *Path) local(ctx context.Context, t *target, call *plugins.Call) (*plugi
 		resp.LogTail = p.cfg.Logs(t.version.Key.FunctionKey(), call.RequestID)
 	}
 	// The lines travel with the outcome, because this node may be gone before anyone asks for them.
-	plainEvent := call.Queue != "" && !call.Replay
+	plainEvent := !call.Synchronous() && !call.Replay
 	if plainEvent && p.cfg.LastLines != nil && ranAndFailed(resp, err) {
 		if resp == nil {
 			resp = new(plugins.Result)

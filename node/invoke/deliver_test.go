@@ -13,7 +13,7 @@ import (
 )
 
 func event() *plugins.Call {
-	return &plugins.Call{Invoke: frame.Invoke{RequestID: "e", App: "default", Function: "f"}, Queue: "async/default/f"}
+	return &plugins.Call{Invoke: frame.Invoke{RequestID: "e", App: "default", Function: "f"}, Event: &plugins.Event{Queue: "async/default/f"}}
 }
 
 func TestWhichOutcomesEjectANode(t *testing.T) {
@@ -72,7 +72,7 @@ func TestEventsLeaveTheQueueToSynchronousCalls(t *testing.T) {
 	w := newFixture(t, nil)
 	w.load = capacity.Load{Instances: 2, InFlight: 2, Queued: 1}
 	w.local = func(call *plugins.Call) (*plugins.Result, error) {
-		if call.Queue != "" {
+		if !call.Synchronous() {
 			return nil, executor.ErrBacklogged
 		}
 		return answer("local"), nil

@@ -103,7 +103,7 @@ func (c *connection) setDrainingLocked(on bool) {
 }
 
 // nested reports whether a running function waits for the call.
-func nested(call *plugins.Call) bool { return call.Depth > 0 && call.Queue == "" }
+func nested(call *plugins.Call) bool { return call.Depth > 0 && call.Synchronous() }
 
 // callerOf returns the version that has made a nested call. It runs on the call's entry node.
 func callerOf(call *plugins.Call) (key executor.Key) {

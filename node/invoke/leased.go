@@ -20,7 +20,7 @@ import (
 // staysHere reports whether a call must run on this node.
 func staysHere(call *plugins.Call, ver *state.Version) bool {
 	followsKey := call.Key != "" && ver.Config.GetAffinity()
-	return ver.Config.GetJob() || call.Leased && !followsKey
+	return ver.Config.GetJob() || call.Delivery().Leased && !followsKey
 }
 
 // leased runs an event on this node, or returns why it should go back to its queue.
@@ -31,7 +31,7 @@ func (r *run) leased(ctx context.Context) (*plugins.Result, error) {
 		r.call.Wait = true // as in wait; the executor returns an event that gets no memory soon
 		resp, err = r.send(ctx, here)
 	}
-	if r.call.Leased && (errors.Is(err, errNotHere) || errors.Is(err, executor.ErrMaxConcurrency)) { // a share is moving, or in use
+	if r.call.Delivery().Leased && (errors.Is(err, errNotHere) || errors.Is(err, executor.ErrMaxConcurrency)) { // a share is moving, or in use
 		return nil, r.saturated()
 	}
 	resp, err = r.conclude(ctx, resp, err)
@@ -44,7 +44,7 @@ func (r *run) leased(ctx context.Context) (*plugins.Result, error) {
 // job is leased for a job, which also stays here if an engine outside the cluster has delivered it.
 func (r *run) job(ctx context.Context) (*plugins.Result, error) {
 	switch {
-	case !r.call.Exclusive:
+	case !r.call.Delivery().Exclusive:
 		return nil, plugins.WithMessage(plugins.ErrNotStarted, "the events leader does not know yet that the function is a job")
 	case r.path.cfg.Fleet.Draining(r.path.cfg.Self):
 		return nil, plugins.ErrDraining

@@ -364,7 +364,7 @@ func TestAttemptsGoOnFromEarlierOnes(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t, nil)
 	w.load = capacity.Load{Instances: 1, Free: 1}
-	resp, err := w.invoke(&plugins.Call{Invoke: frame.Invoke{RequestID: "r"}, Queue: "queue/default/q", Earlier: 4})
+	resp, err := w.invoke(&plugins.Call{Invoke: frame.Invoke{RequestID: "r"}, Event: &plugins.Event{Queue: "queue/default/q", Earlier: 4}})
 	if err != nil || resp.Attempts != 1 || w.asked[0] != "node-a/5" {
 		t.Fatalf("got %v after asking %v, want the function to see its fifth attempt", err, w.asked)
 	}

@@ -23,7 +23,7 @@ func (r *run) awaitNode(ctx context.Context) bool {
 // awaitPreparation is awaitNode while nodes prepare the code. The call waits here, and not in the queue
 // of one of them, so that the first to be ready gets it.
 func (r *run) awaitPreparation(ctx context.Context) bool {
-	if r.call.Queue != "" { // an event waits in its queue
+	if !r.call.Synchronous() { // an event waits in its queue
 		return false
 	}
 	if r.preparationWait == nil {

@@ -65,7 +65,7 @@ func (s search) after(call *plugins.Call, idempotent bool, f failedAttempt) (sea
 		}
 		s.unknown++
 	}
-	isEvent := call.Queue != ""
+	isEvent := !call.Synchronous()
 	if errors.Is(f.err, executor.ErrPreparing) { // it costs no hop, or a few new nodes would hide the ready ones
 		s.preparing = f.err
 		s.saturated = s.saturated || isEvent
@@ -98,7 +98,7 @@ func mayRepeat(call *plugins.Call, idempotent bool, err error) bool {
 	switch {
 	case call.Replay: // a replay needs the steps that this attempt has recorded
 		return false
-	case call.Exclusive && !exited: // the node may only be frozen, so the next call needs a new fencing token
+	case call.Delivery().Exclusive && !exited: // the node may only be frozen, so the next call needs a new fencing token
 		return false
 	case call.Proxied && !call.Replayable():
 		return false

@@ -14,7 +14,7 @@ func TestWhatFollowsAFailedAttempt(t *testing.T) {
 	t.Parallel()
 	here, there := scheduler.Decision{Node: "a", Local: true}, scheduler.Decision{Node: "b"}
 	lost, exited := errors.New("the link broke"), &plugins.ExitError{Cause: errors.New("exit 1")}
-	event, ordered := plugins.Call{Queue: "q"}, plugins.Call{Exclusive: true}
+	event, ordered := plugins.Call{Event: &plugins.Event{Queue: "q"}}, plugins.Call{Event: &plugins.Event{Queue: "q", Exclusive: true}}
 	for _, c := range []struct {
 		name       string
 		call       plugins.Call

@@ -30,7 +30,7 @@ type shareWait struct {
 // moving. It reports whether to place the call again. last is the last refusal, if any.
 func (r *run) awaitShare(ctx context.Context, last error) bool {
 	tried := r.target.assignment
-	if tried == nil || tried.Everywhere || r.call.Queue != "" { // an event waits in its queue
+	if tried == nil || tried.Everywhere || !r.call.Synchronous() { // an event waits in its queue
 		return false
 	}
 	if assign.Absent(r.path.cfg.View(), r.path.cfg.Fleet, r.target.version.Config) { // no node could take a share

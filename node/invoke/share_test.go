@@ -21,7 +21,7 @@ func TestClosedNodeRunsNestedCalls(t *testing.T) {
 	if _, err := w.invoke(&plugins.Call{Invoke: frame.Invoke{Depth: 1}}); err != nil {
 		t.Errorf("a nested call: %v", err)
 	}
-	if _, err := w.invoke(&plugins.Call{Invoke: frame.Invoke{Depth: 1}, Queue: "q"}); !errors.Is(err, plugins.ErrDraining) {
+	if _, err := w.invoke(&plugins.Call{Invoke: frame.Invoke{Depth: 1}, Event: &plugins.Event{Queue: "q"}}); !errors.Is(err, plugins.ErrDraining) {
 		t.Errorf("an event that a function has sent: %v", err)
 	}
 }

@@ -320,10 +320,10 @@ type functionRate struct {
 // allow takes a token if the function has a rate limit. The broker has done that for the first call of each lease. Other
 // calls for events get an equal part of the rate on each of so many nodes.
 func (l *limits) allow(t *target, call *plugins.Call, nodes int) error {
-	if t.rate == nil || call.Leased && !call.Extra {
+	if t.rate == nil || call.Delivery().Leased && !call.Delivery().Extra {
 		return nil
 	}
-	key := rateKey{t.version.Key.FunctionKey(), call.Queue != ""}
+	key := rateKey{t.version.Key.FunctionKey(), !call.Synchronous()}
 	perSecond := t.rate.GetPerSecond()
 	burst := t.rate.GetBurst()
 	if key.events {

@@ -95,7 +95,7 @@ func TestExclusiveCallHasStoppedWhenItReturns(t *testing.T) {
 				t.Cleanup(p.pumps.Wait)
 				var running, started atomic.Int32
 				n.start(t, "b", func(ctx context.Context, from state.NodeID, call *plugins.Call) (*plugins.Result, error) {
-					if !call.Exclusive {
+					if !call.Delivery().Exclusive {
 						return echo(ctx, from, call)
 					}
 					started.Add(1)
@@ -125,7 +125,7 @@ func TestExclusiveCallHasStoppedWhenItReturns(t *testing.T) {
 				defer time.AfterFunc(c.cancel, cancel).Stop()
 
 				began, call := time.Now(), newCall(c.body)
-				call.Exclusive = true
+				call.Event = &plugins.Event{Queue: "q", Exclusive: true}
 				resp, err := a.Call(ctx, "b", call)
 				resp.Release()
 				took, before := time.Since(began), started.Load()

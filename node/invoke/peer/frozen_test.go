@@ -24,7 +24,7 @@ func TestFrozenEncoding(t *testing.T) {
 	}
 	reply.AddStep("S", 8*time.Microsecond)
 	full := &report{reply: reply, details: frame.Attributes{{Name: "N", Value: "V"}}}
-	call := &callHead{Upload: &plugins.Upload{ID: 2, Length: 3}, Queue: "Q", Instance: "I", Session: 5, Invoke: frame.Invoke{RequestID: "R"}}
+	call := &callHead{Upload: &plugins.Upload{ID: 2, Length: 3}, Event: &plugins.Event{Queue: "Q"}, Instance: "I", Session: 5, Invoke: frame.Invoke{RequestID: "R"}}
 	for _, c := range []struct {
 		name string
 		got  []byte

@@ -38,7 +38,7 @@ func (p *peer) laneFor(ctx context.Context, call *plugins.Call) (*lane, error) {
 	case int64(len(call.Body)) >= large:
 	case u != nil && (u.Length < 0 || u.Length >= large), p.talkative.has(functionOf(call)):
 		l.optional = true
-	case call.Exclusive: // its tether's pings must not wait behind another call's reply
+	case call.Delivery().Exclusive: // its tether's pings must not wait behind another call's reply
 		l.optional = true
 	default:
 		return nil, nil

@@ -52,7 +52,7 @@ func TestCallCarriesEverythingBothWays(t *testing.T) {
 
 	call := newCall("input")
 	call.Remaining, call.Trace, call.Depth, call.WantLogs, call.Force = time.Second, "00-1", 3, true, true
-	call.Queue = "queue/default/q"
+	call.Event = &plugins.Event{Queue: "queue/default/q"}
 	call.Attributes = frame.Attributes{{Name: "path", Value: "/x"}}
 	reply, err := a.Call(t.Context(), "b", call)
 	if err != nil {

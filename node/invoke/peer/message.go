@@ -43,10 +43,10 @@ func (c *callHead) AppendTo(b []byte) []byte {
 	if c.Upload != nil {
 		flags |= callHasUpload
 	}
-	if c.Queue != "" {
+	if c.Event != nil {
 		flags |= callHasQueue
 	}
-	if c.Exclusive {
+	if c.Event != nil && c.Event.Exclusive {
 		flags |= callExclusive
 	}
 	if c.Watched {
@@ -65,8 +65,8 @@ func (c *callHead) AppendTo(b []byte) []byte {
 	if c.Upload != nil {
 		b = frame.AppendUint(frame.AppendUint(b, c.Upload.ID), uint64(c.Upload.Length+1))
 	}
-	if c.Queue != "" {
-		b = frame.AppendString(b, c.Queue)
+	if c.Event != nil {
+		b = frame.AppendString(b, c.Event.Queue)
 	}
 	if flags&callPinned != 0 {
 		b = frame.AppendUint(frame.AppendString(b, c.Instance), c.Session)
@@ -80,7 +80,6 @@ func (c *callHead) parse(head []byte) error {
 	flags := d.Uint()
 	c.WantLogs = flags&callWantsLogs != 0
 	c.Force = flags&callForced != 0
-	c.Exclusive = flags&callExclusive != 0
 	c.Backlog = flags&callBacklog != 0
 	c.Watched = flags&callWatched != 0
 	c.Proxied = flags&callProxied != 0
@@ -91,9 +90,9 @@ func (c *callHead) parse(head []byte) error {
 	if flags&callHasInput != 0 {
 		c.Input = new(plugins.Input)
 	}
-	c.Queue = ""
+	c.Event = nil
 	if flags&callHasQueue != 0 {
-		c.Queue = d.String()
+		c.Event = &plugins.Event{Queue: d.String(), Exclusive: flags&callExclusive != 0}
 	}
 	c.Instance, c.Session = "", 0
 	if flags&callPinned != 0 {

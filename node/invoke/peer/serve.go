@@ -165,7 +165,7 @@ func (l *Link) handle(caller *tether, in *frame.Incoming) {
 	l.metrics.served.Inc()
 	var reply *plugins.Result
 	var err error
-	if call.Exclusive {
+	if call.Delivery().Exclusive {
 		reply, err = l.runExclusive(in.Context(), caller, call)
 	} else {
 		reply, err = l.cfg.Handler(in.CallerContext(), caller.from, call)

@@ -108,10 +108,10 @@ func contextOf(header string) context.Context {
 func describe(call *plugins.Call, version uint64) (trace.SpanKind, []attribute.KeyValue) {
 	all := append(identify(call.App, call.Function, version), text(semconv.FaaSInvocationIDKey, call.RequestID))
 	switch method := call.Attributes.Get(asserted.Method); {
-	case call.Queue != "":
+	case !call.Synchronous():
 		return trace.SpanKindConsumer, append(all, semconv.FaaSTriggerPubSub,
 			semconv.MessagingSystemKey.String("covey"), semconv.MessagingOperationTypeProcess, semconv.MessagingOperationName("process"),
-			text(semconv.MessagingDestinationNameKey, events.Plain(call.Queue)), text(semconv.MessagingMessageIDKey, call.RequestID))
+			text(semconv.MessagingDestinationNameKey, events.Plain(call.Delivery().Queue)), text(semconv.MessagingMessageIDKey, call.RequestID))
 	case method != "":
 		return trace.SpanKindServer, append(all, semconv.FaaSTriggerHTTP, text(semconv.HTTPRequestMethodKey, method))
 	default:
