@@ -68,6 +68,8 @@ type Call struct {
 
 	// Execution names the execution that a call of a durable function starts. The default is the request ID.
 	Execution string
+	// Group and Priority are those of the calls that such an execution makes. The priority is "high", "low" or "".
+	Group, Priority string
 	// Detach makes such a call return once the execution has started.
 	Detach bool
 	// Replay marks an invocation within an execution, which starts no new one.
@@ -272,6 +274,9 @@ type HostCall struct {
 	// for that call. The executor sets both.
 	Depth   uint8
 	Backlog bool
+	// Queue is the queue that delivered the call that made the request. The executor sets it, if RequestID
+	// names a running call that delivers an event.
+	Queue string
 }
 
 // OpInvoke is the host call that invokes another function of the same app. Package frame has the others.

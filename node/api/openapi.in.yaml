@@ -35,6 +35,10 @@ paths:
       - $ref: '#/components/parameters/Idempotency-Key'
       - $ref: '#/components/parameters/X-Covey-Once'
       - $ref: '#/components/parameters/X-Covey-Delay-Ms'
+      - $ref: '#/components/parameters/X-Covey-Group'
+      - $ref: '#/components/parameters/X-Covey-Priority'
+      - $ref: '#/components/parameters/X-Covey-Order-Key'
+      - $ref: '#/components/parameters/X-Covey-Replace'
       - $ref: '#/components/parameters/traceparent'
       requestBody: &body
         content:
@@ -79,6 +83,10 @@ paths:
       - $ref: '#/components/parameters/Idempotency-Key'
       - $ref: '#/components/parameters/X-Covey-Once'
       - $ref: '#/components/parameters/X-Covey-Delay-Ms'
+      - $ref: '#/components/parameters/X-Covey-Group'
+      - $ref: '#/components/parameters/X-Covey-Priority'
+      - $ref: '#/components/parameters/X-Covey-Order-Key'
+      - $ref: '#/components/parameters/X-Covey-Replace'
       - $ref: '#/components/parameters/traceparent'
       requestBody: *body
       responses: *results
@@ -352,8 +360,30 @@ components:
     X-Covey-Delay-Ms:
       name: X-Covey-Delay-Ms
       in: header
-      description: Postpones an asynchronous call by so many milliseconds, up to seven days.
+      description: Postpones an asynchronous call by so many milliseconds. The limit is 366 days, or seven if the call names a version by number.
       schema: {type: integer}
+    X-Covey-Group:
+      name: X-Covey-Group
+      in: header
+      description: Says whose work an asynchronous call or a queue's message is, in up to 256 bytes of UTF-8. The groups of a queue take turns.
+      schema: {type: string}
+    X-Covey-Priority:
+      name: X-Covey-Priority
+      in: header
+      description: A waiting asynchronous call or message of a higher priority goes first.
+      schema:
+        type: string
+        enum: [high, normal, low]
+    X-Covey-Order-Key:
+      name: X-Covey-Order-Key
+      in: header
+      description: A function's asynchronous calls with the same ordering key run one at a time, in the order of their submission.
+      schema: {type: string}
+    X-Covey-Replace:
+      name: X-Covey-Replace
+      in: header
+      description: With true, an asynchronous call takes the place of the waiting one with its Idempotency-Key. If none waits, the call is added.
+      schema: {type: boolean}
     X-Covey-Once:
       name: X-Covey-Once
       in: header
@@ -768,7 +798,7 @@ components:
     wait:
       name: wait
       in: query
-      description: How long to wait for a first record, such as 20s; at most 30s.
+      description: How long the request may wait for what it describes, such as 20s; at most 30s.
       schema: {type: string}
   responses:
     BadRequest:

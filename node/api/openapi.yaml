@@ -1125,6 +1125,10 @@ paths:
         - {$ref: '#/components/parameters/Idempotency-Key'}
         - {$ref: '#/components/parameters/X-Covey-Once'}
         - {$ref: '#/components/parameters/X-Covey-Delay-Ms'}
+        - {$ref: '#/components/parameters/X-Covey-Group'}
+        - {$ref: '#/components/parameters/X-Covey-Priority'}
+        - {$ref: '#/components/parameters/X-Covey-Order-Key'}
+        - {$ref: '#/components/parameters/X-Covey-Replace'}
         - {$ref: '#/components/parameters/traceparent'}
       requestBody: {content: {'*/*': {schema: {}}}}
       responses:
@@ -2723,6 +2727,10 @@ paths:
         - {$ref: '#/components/parameters/Idempotency-Key'}
         - {$ref: '#/components/parameters/X-Covey-Once'}
         - {$ref: '#/components/parameters/X-Covey-Delay-Ms'}
+        - {$ref: '#/components/parameters/X-Covey-Group'}
+        - {$ref: '#/components/parameters/X-Covey-Priority'}
+        - {$ref: '#/components/parameters/X-Covey-Order-Key'}
+        - {$ref: '#/components/parameters/X-Covey-Replace'}
         - {$ref: '#/components/parameters/traceparent'}
       requestBody: {content: {'*/*': {schema: {}}}}
       responses:
@@ -3299,7 +3307,7 @@ components:
       name: X-Covey-Confirm
       schema: {type: boolean}
     X-Covey-Delay-Ms:
-      description: Postpones an asynchronous call by so many milliseconds, up to seven days.
+      description: Postpones an asynchronous call by so many milliseconds. The limit is 366 days, or seven if the call names a version by number.
       in: header
       name: X-Covey-Delay-Ms
       schema: {type: integer}
@@ -3308,6 +3316,11 @@ components:
       in: header
       name: X-Covey-Execution
       schema: {pattern: '^[A-Za-z0-9_-]{1,64}$', type: string}
+    X-Covey-Group:
+      description: Says whose work an asynchronous call or a queue's message is, in up to 256 bytes of UTF-8. The groups of a queue take turns.
+      in: header
+      name: X-Covey-Group
+      schema: {type: string}
     X-Covey-Key:
       description: Calls with the same key get the same version of a weighted alias and, if the function wants affinity, the same node.
       in: header
@@ -3322,6 +3335,21 @@ components:
       description: With true, a queued asynchronous call gets one attempt, which must begin within a minute. It leaves no dead letter.
       in: header
       name: X-Covey-Once
+      schema: {type: boolean}
+    X-Covey-Order-Key:
+      description: A function's asynchronous calls with the same ordering key run one at a time, in the order of their submission.
+      in: header
+      name: X-Covey-Order-Key
+      schema: {type: string}
+    X-Covey-Priority:
+      description: A waiting asynchronous call or message of a higher priority goes first.
+      in: header
+      name: X-Covey-Priority
+      schema: {enum: [high, normal, low], type: string}
+    X-Covey-Replace:
+      description: With true, an asynchronous call takes the place of the waiting one with its Idempotency-Key. If none waits, the call is added.
+      in: header
+      name: X-Covey-Replace
       schema: {type: boolean}
     X-Covey-Request-Id:
       description: The request ID, which retries must reuse. The node generates one if it is missing.
@@ -3604,7 +3632,7 @@ components:
       schema: {type: string}
     verbose: {description: List the checks., in: query, name: verbose, schema: {type: string}}
     wait:
-      description: How long to wait for a first record, such as 20s; at most 30s.
+      description: How long the request may wait for what it describes, such as 20s; at most 30s.
       in: query
       name: wait
       schema: {type: string}
@@ -4789,6 +4817,13 @@ components:
       properties: {"on": {type: boolean}}
       required: ["on"]
       type: object
+    DuplicateSubmission:
+      description: DuplicateSubmission is a call that an earlier one stands for.
+      properties:
+        id: {type: string}
+        original: {description: '`original` is the `id` of the earlier call.', type: string}
+      required: [id, original]
+      type: object
     Endpoint:
       description: Endpoint is the API of one node.
       properties:
@@ -4812,6 +4847,9 @@ components:
           minimum: 0
           type: integer
         function: {type: string}
+        group:
+          description: '`group` is that of the execution''s calls: the one that it was started with, or else its own.'
+          type: string
         invocation:
           description: '`invocation` is the request ID of the invocation that is running, if any.'
           type: string
@@ -4851,6 +4889,9 @@ components:
           minimum: 0
           type: integer
         function: {type: string}
+        group:
+          description: '`group` is that of the execution''s calls: the one that it was started with, or else its own.'
+          type: string
         input: {type: string}
         invocation:
           description: '`invocation` is the request ID of the invocation that is running, if any.'
@@ -4936,6 +4977,9 @@ components:
           type: boolean
         finished: {format: date-time, type: string}
         function: {type: string}
+        group:
+          description: '`group`, `priority` and `order_key` are the call''s options. The priority "normal" is omitted.'
+          type: string
         http_status:
           description: '`http_status`, `content_type` and `bytes` describe the result, which is fetched separately.'
           type: integer
@@ -4951,15 +4995,30 @@ components:
           minimum: 0
           type: integer
         name: {description: '`name` is the name that the function has given its response, if any.', type: string}
-        next: {description: '`next` is the time of the next retry.', format: date-time, type: string}
+        next:
+          description: '`next` is when the call''s delay ends, or the time of its next retry.'
+          format: date-time
+          type: string
         node:
           description: '`node` and `took_ms` are the node and duration of the current or last attempt.'
+          type: string
+        order_key:
+          description: '`group`, `priority` and `order_key` are the call''s options. The priority "normal" is omitted.'
           type: string
         output:
           $ref: '#/components/schemas/ObjectRef'
           description: '`output` is the object that has the response, if the call has asked for that.'
+        priority:
+          description: '`group`, `priority` and `order_key` are the call''s options. The priority "normal" is omitted.'
+          enum: [high, low]
+          type: string
+        progress:
+          description: '`progress` is the value that the handler has reported last, in this attempt or an earlier one. Lists omit it.'
         reason:
           description: '`reason` says why the last attempt failed, or why its response was not kept.'
+          type: string
+        replaced_by:
+          description: '`replaced_by` is the `id` of the call that has taken this one''s place, which is then cancelled.'
           type: string
         response:
           contentEncoding: base64
@@ -5513,6 +5572,9 @@ components:
           type: boolean
         finished: {format: date-time, type: string}
         function: {type: string}
+        group:
+          description: '`group`, `priority` and `order_key` are the call''s options. The priority "normal" is omitted.'
+          type: string
         http_status:
           description: '`http_status`, `content_type` and `bytes` describe the result, which is fetched separately.'
           type: integer
@@ -5528,15 +5590,30 @@ components:
           minimum: 0
           type: integer
         name: {description: '`name` is the name that the function has given its response, if any.', type: string}
-        next: {description: '`next` is the time of the next retry.', format: date-time, type: string}
+        next:
+          description: '`next` is when the call''s delay ends, or the time of its next retry.'
+          format: date-time
+          type: string
         node:
           description: '`node` and `took_ms` are the node and duration of the current or last attempt.'
+          type: string
+        order_key:
+          description: '`group`, `priority` and `order_key` are the call''s options. The priority "normal" is omitted.'
           type: string
         output:
           $ref: '#/components/schemas/ObjectRef'
           description: '`output` is the object that has the response, if the call has asked for that.'
+        priority:
+          description: '`group`, `priority` and `order_key` are the call''s options. The priority "normal" is omitted.'
+          enum: [high, low]
+          type: string
+        progress:
+          description: '`progress` is the value that the handler has reported last, in this attempt or an earlier one. Lists omit it.'
         reason:
           description: '`reason` says why the last attempt failed, or why its response was not kept.'
+          type: string
+        replaced_by:
+          description: '`replaced_by` is the `id` of the call that has taken this one''s place, which is then cancelled.'
           type: string
         started_execution:
           description: '`started_execution` means that the function is durable, so the result only names the execution that the call has started.'
@@ -6121,10 +6198,20 @@ components:
         delay_ms:
           description: '`delay_ms` delays a queue message. It defaults to the queue''s delay.'
           type: integer
+        group:
+          description: '`group` and `priority` are only for a queue''s messages. They work as for a call; see CallOptions.'
+          type: string
         id: {type: string}
         key:
           description: '`key` is the ordering key. Events with the same key are delivered in order.'
           type: string
+        priority:
+          description: '`group` and `priority` are only for a queue''s messages. They work as for a call; see CallOptions.'
+          enum: [high, normal, low]
+          type: string
+        replace:
+          description: '`replace` makes a queue''s message take the place of the waiting one with its `dedup`. If none waits, it is added.'
+          type: boolean
         size: {description: '`size` replaces a payload that is too large to list.', type: integer}
         text:
           description: '`text` holds a textual payload such as JSON. `bytes` holds any other payload, in base64.'
@@ -6212,11 +6299,18 @@ components:
           description: '`text` holds a textual payload such as JSON. `bytes` holds any other payload, in base64.'
           type: string
         content_type: {type: string}
+        group:
+          description: '`group` and `priority` are only for a queue''s messages. They work as for a call; see CallOptions.'
+          type: string
         id: {type: string}
         key:
           description: '`key` is the ordering key. Events with the same key are delivered in order.'
           type: string
         lease: {description: '`lease` identifies this delivery in a Settlement.', type: string}
+        priority:
+          description: '`group` and `priority` are only for a queue''s messages. They work as for a call; see CallOptions.'
+          enum: [high, normal, low]
+          type: string
         reason: {description: '`reason` is why the previous attempt failed.', type: string}
         size: {description: '`size` replaces a payload that is too large to list.', type: integer}
         text:
@@ -6874,12 +6968,19 @@ components:
           description: '`text` holds a textual payload such as JSON. `bytes` holds any other payload, in base64.'
           type: string
         content_type: {type: string}
+        group:
+          description: '`group` and `priority` are only for a queue''s messages. They work as for a call; see CallOptions.'
+          type: string
         id: {type: string}
         key:
           description: '`key` is the ordering key. Events with the same key are delivered in order.'
           type: string
         node: {description: '`node` holds the lease, if any.', type: string}
         not_before: {format: date-time, type: string}
+        priority:
+          description: '`group` and `priority` are only for a queue''s messages. They work as for a call; see CallOptions.'
+          enum: [high, normal, low]
+          type: string
         reason:
           description: '`reason` is why the last attempt failed or the message was dead-lettered.'
           type: string
@@ -6914,11 +7015,18 @@ components:
           description: '`text` holds a textual payload such as JSON. `bytes` holds any other payload, in base64.'
           type: string
         content_type: {type: string}
+        group:
+          description: '`group` and `priority` are only for a queue''s messages. They work as for a call; see CallOptions.'
+          type: string
         id: {type: string}
         key:
           description: '`key` is the ordering key. Events with the same key are delivered in order.'
           type: string
         position: {minimum: 0, type: integer}
+        priority:
+          description: '`group` and `priority` are only for a queue''s messages. They work as for a call; see CallOptions.'
+          enum: [high, normal, low]
+          type: string
         size: {description: '`size` replaces a payload that is too large to list.', type: integer}
         text:
           description: '`text` holds a textual payload such as JSON. `bytes` holds any other payload, in base64.'
@@ -6954,6 +7062,15 @@ components:
         content_type:
           description: '`content_type` is that of the payload. The default is "application/json".'
           type: string
+        dedup:
+          description: '`dedup` is the idempotency key. For ten minutes, a later call of the function with the same one is dropped.'
+          type: string
+        delay_ms:
+          description: '`delay_ms` postpones the call, by up to 366 days, or seven if it names a version by number.'
+          type: integer
+        group:
+          description: '`group` says whose work the call is, such as a customer''s, in up to 256 bytes. The groups of a queue take turns.'
+          type: string
         id: {description: '`id` is the call''s request `id`.', type: string}
         input:
           $ref: '#/components/schemas/ObjectRef'
@@ -6961,9 +7078,17 @@ components:
         name:
           description: '`name` is the name of the payload, such as a file''s, which the function gets. It has up to 1,024 bytes of UTF-8.'
           type: string
+        order_key:
+          description: '`order_key` makes the function''s calls with the same key run one at a time, in the order of their submission.'
+          type: string
         output:
           $ref: '#/components/schemas/ObjectRef'
           description: '`output` is where a successful call stores its response, unless the function names that itself. The caller must be allowed to write there.'
+        priority: {description: '`priority` is "normal" by default.', enum: [high, normal, low], type: string}
+        replace:
+          description: '`replace` makes the call take the place of the waiting one with its `dedup`. If none waits, the call is added.'
+          type: boolean
+        routing_key: {description: '`routing_key` is what the header X-Covey-Key is for a single call.', type: string}
       required: [id]
       type: object
     Submissions:
@@ -6991,6 +7116,10 @@ components:
     Submitted:
       description: Submitted confirms that all Submissions are durable, except for those that it lists.
       properties:
+        duplicates:
+          description: '`duplicates` has the calls that will not run, because an earlier one had their idempotency key.'
+          items: {$ref: '#/components/schemas/DuplicateSubmission'}
+          type: array
         refused:
           description: '`refused` has the calls that are at fault themselves, such as one whose payload does not match the function''s schema.'
           items: {$ref: '#/components/schemas/RefusedSubmission'}

@@ -14,12 +14,34 @@ const (
 	// content type and attributes are passed through in both directions. A status of 300
 	// or more is an error of a type such as "HTTP404", whose message is the start of the body.
 	OpInvoke = "invoke"
-	// OpSubmit is an asynchronous, durable OpInvoke. It accepts OptionKey and
-	// OptionDedup, and returns OptionID.
+	// OpSubmit is an asynchronous, durable OpInvoke. It accepts OptionKey, OptionDedup, OptionDelay,
+	// OptionGroup, OptionPriority and OptionReplace, and returns OptionID and OptionDuplicate.
 	OpSubmit = "submit"
+	// OpSubmitAll submits up to 256 calls of the function Target at once. The body and the reply are the JSON
+	// of the HTTP API's submissions. The node chooses the request's key and the calls' IDs if they are
+	// missing, and the reply lists the IDs as "ids", with "" for a refused call.
+	OpSubmitAll = "submit-all"
+	// OpProgress puts its body, which is JSON of up to [MaxProgress] bytes, in the status of the running call.
+	// It has no Target, and no effect in a call without a status.
+	OpProgress = "progress"
+	// OpStatus returns the status of the submitted call whose ID is Target, as the HTTP API's JSON. With
+	// OptionWait, it first waits for the call to end. This and the next six operations accept OptionApp.
+	OpStatus = "status"
+	// OpResult returns the response of such a call. It fails with [ErrorConflict] unless the call has succeeded.
+	OpResult = "result"
+	// OpCancel cancels such a call. It fails with [ErrorNotFound] if the call has ended.
+	OpCancel = "cancel"
+	// OpGroup returns the counts of the group Target, as the HTTP API's JSON. With OptionWait, it first
+	// waits until none of the group's calls waits or runs.
+	OpGroup = "group"
+	// OpListCalls, OpCancelCalls and OpRedriveCalls have no Target. Their body is a selector, and it and the
+	// reply are the HTTP API's JSON. OpListCalls accepts OptionAfter and OptionMax.
+	OpListCalls    = "list-calls"
+	OpCancelCalls  = "cancel-calls"
+	OpRedriveCalls = "redrive-calls"
 	// OpSend publishes an event, with its attributes, to "queue/NAME", "topic/NAME",
 	// "bus/NAME" or "stream/NAME". It accepts OptionKey, OptionDedup and, for queues,
-	// OptionDelay. It returns OptionID and OptionPosition.
+	// OptionDelay, OptionGroup, OptionPriority and OptionReplace. It returns OptionID and OptionPosition.
 	OpSend = "send"
 	// OpGet reads "table/NAME/KEY" or "bucket/NAME/KEY". For objects it accepts
 	// OptionOffset and OptionLength. It returns the value as the body, along with
@@ -44,6 +66,9 @@ const (
 // PartSize is how many bytes of a large object the SDKs transfer per host call.
 const PartSize = 5 << 20
 
+// MaxProgress limits the body of [OpProgress], in bytes.
+const MaxProgress = 4 << 10
+
 // OptionPrefix marks the attributes reserved for the operation. Other attributes belong
 // to the user and stay with the call, event or object.
 const OptionPrefix = "covey-"
@@ -60,6 +85,18 @@ const (
 	// OptionDelay delays a message's delivery, in milliseconds. It defaults to the
 	// queue's delay.
 	OptionDelay = "covey-delay"
+	// OptionGroup says whose work a call or a message is. The groups of a queue take turns.
+	OptionGroup = "covey-group"
+	// OptionPriority is "high", "normal" or "low".
+	OptionPriority = "covey-priority"
+	// OptionReplace, if "true", replaces the waiting call or message with the same OptionDedup.
+	OptionReplace = "covey-replace"
+	// OptionDuplicate is "true" if an earlier call had the same OptionDedup. OptionID is then that call's.
+	OptionDuplicate = "covey-duplicate"
+	// OptionWait is how long the operation may wait, in milliseconds. The node waits for at most 30 seconds.
+	OptionWait = "covey-wait"
+	// OptionApp names the app of the calls, if that is not the function's own.
+	OptionApp = "covey-app"
 	// OptionID is the id of an accepted call or event.
 	OptionID = "covey-id"
 	// OptionPosition is an event's position in its queue or stream.

@@ -10,6 +10,9 @@ type Event struct {
 	// Key is the ordering key. Events with the same key are delivered in order.
 	Key         string `json:"key,omitempty"`
 	ContentType string `json:"content_type,omitempty"`
+	// Group and Priority are only for a queue's messages. They work as for a call; see [CallOptions].
+	Group    string `json:"group,omitempty"`
+	Priority string `json:"priority,omitempty" enum:"high,normal,low"`
 	// Attributes is metadata. The platform interprets type, source, subject and trace.
 	Attributes map[string]string `json:"attributes,omitempty"`
 	// Text holds a textual payload such as JSON. Bytes holds any other payload, in
@@ -36,6 +39,8 @@ type Publication struct {
 	DelayMS *int64 `json:"delay_ms,omitempty"`
 	// Dedup suppresses later events with the same value for ten minutes.
 	Dedup string `json:"dedup,omitempty"`
+	// Replace makes a queue's message take the place of the waiting one with its Dedup. If none waits, it is added.
+	Replace bool `json:"replace,omitempty"`
 }
 
 // PublishRequest publishes events atomically.

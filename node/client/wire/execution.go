@@ -15,6 +15,8 @@ type Execution struct {
 	ARN      string    `json:"arn"`
 	Status   string    `json:"status" enum:"running,pausing,paused,succeeded,failed,timed_out,stopped"`
 	Started  time.Time `json:"started"`
+	// Group is that of the execution's calls: the one that it was started with, or else its own.
+	Group string `json:"group,omitempty"`
 	// Ended is missing while the execution is open.
 	Ended time.Time `json:"ended,omitzero"`
 	// Deadline is when an open execution times out. It is missing while a pause postpones that.

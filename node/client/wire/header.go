@@ -26,7 +26,7 @@ const (
 	HeaderDigest = "X-Covey-Digest"
 	// HeaderTimeout is how long the caller waits, in milliseconds.
 	HeaderTimeout = "X-Covey-Timeout-Ms"
-	// HeaderKey groups related calls. Calls with the same key get the same version of a
+	// HeaderKey routes related calls, and does not order them. Calls with the same key get the same version of a
 	// weighted alias and, if the function has affinity, the same node.
 	HeaderKey = "X-Covey-Key"
 	// HeaderResend, set to "unknown", marks a retry after an unknown outcome. The call
@@ -35,8 +35,14 @@ const (
 	// HeaderAsync, set to "true", makes the call asynchronous: the node responds with
 	// 202 once it is stored. See [Accepted].
 	HeaderAsync = "X-Covey-Async"
-	// HeaderDelay postpones an asynchronous call by so many milliseconds, up to seven days.
+	// HeaderDelay postpones an asynchronous call by so many milliseconds; see [CallOptions.DelayMS].
 	HeaderDelay = "X-Covey-Delay-Ms"
+	// HeaderGroup, HeaderPriority and HeaderOrderKey are the [CallOptions] of those names, in UTF-8 and unescaped.
+	HeaderGroup    = "X-Covey-Group"
+	HeaderPriority = "X-Covey-Priority"
+	HeaderOrderKey = "X-Covey-Order-Key"
+	// HeaderReplace, set to "true", is [CallOptions.Replace].
+	HeaderReplace = "X-Covey-Replace"
 	// HeaderOnce, set to "true", gives a queued asynchronous call one attempt, which must begin
 	// within a minute. The call leaves no dead letter.
 	HeaderOnce = "X-Covey-Once"

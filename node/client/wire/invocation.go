@@ -37,6 +37,14 @@ type Invocation struct {
 	Version  uint64 `json:"version,omitempty"`
 	Status   string `json:"status" enum:"waiting,running,succeeded,failed,cancelled"`
 	Attempts uint32 `json:"attempts"`
+	// Group, Priority and OrderKey are the call's options. The priority "normal" is omitted.
+	Group    string `json:"group,omitempty"`
+	Priority string `json:"priority,omitempty" enum:"high,low"`
+	OrderKey string `json:"order_key,omitempty"`
+	// Progress is the value that the handler has reported last, in this attempt or an earlier one. Lists omit it.
+	Progress json.RawMessage `json:"progress,omitempty"`
+	// ReplacedBy is the ID of the call that has taken this one's place, which is then cancelled.
+	ReplacedBy string `json:"replaced_by,omitempty"`
 	// LostNodes is how often the call has lost its node and begun again elsewhere. That uses up no attempt.
 	LostNodes uint32 `json:"lost_nodes,omitempty"`
 	// Reason says why the last attempt failed, or why its response was not kept.
@@ -44,7 +52,7 @@ type Invocation struct {
 	Accepted time.Time `json:"accepted"`
 	// Final means that the call has failed, and should not be made again: its error was final, or it may run only once.
 	Final bool `json:"final,omitempty"`
-	// Next is the time of the next retry.
+	// Next is when the call's delay ends, or the time of its next retry.
 	Next     time.Time `json:"next,omitzero"`
 	Finished time.Time `json:"finished,omitzero"`
 	// Node and Took are the node and duration of the current or last attempt.

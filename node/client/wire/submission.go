@@ -1,5 +1,7 @@
 package wire
 
+import "time"
+
 // The limits of [Submissions]. A call with a larger payload takes a request of its own.
 const (
 	MaxSubmissions    = 256
@@ -35,6 +37,9 @@ type Submission struct {
 	Input *ObjectRef `json:"input,omitempty"`
 	// Output is where a successful call stores its response, unless the function names that itself. The caller must be allowed to write there.
 	Output *ObjectRef `json:"output,omitempty"`
+	// RoutingKey is what the header X-Covey-Key is for a single call.
+	RoutingKey string `json:"routing_key,omitempty"`
+	CallOptions
 }
 
 // ObjectRef names an object in a bucket of the function's app.
@@ -49,6 +54,15 @@ type ObjectRef struct {
 type Submitted struct {
 	// Refused has the calls that are at fault themselves, such as one whose payload does not match the function's schema.
 	Refused []RefusedSubmission `json:"refused,omitempty"`
+	// Duplicates has the calls that will not run, because an earlier one had their idempotency key.
+	Duplicates []DuplicateSubmission `json:"duplicates,omitempty"`
+}
+
+// DuplicateSubmission is a call that an earlier one stands for.
+type DuplicateSubmission struct {
+	ID string `json:"id"`
+	// Original is the ID of the earlier call.
+	Original string `json:"original"`
 }
 
 // RefusedSubmission is a call that will not run.
@@ -74,3 +88,26 @@ type CallBacklog struct {
 	UsedBytes  int64 `json:"used_bytes"`
 	QuotaBytes int64 `json:"quota_bytes"`
 }
+
+// MapReport is what a map knows of its run. It counts inputs, while the counts of the map's group count calls:
+// an input may share a call, need several, or fail without one.
+type MapReport struct {
+	Function string `json:"function"`
+	// Status is "running" until the map has an outcome for each input, or has been stopped.
+	Status string `json:"status" enum:"running,finished,stopped"`
+	// Total is the number of inputs, or 0 while the map does not know it.
+	Total     int `json:"total"`
+	Succeeded int `json:"succeeded"`
+	Failed    int `json:"failed"`
+	// LastFailure names the input that has failed last, and its error.
+	LastFailure string `json:"last_failure,omitempty"`
+	// Updated is when the cluster got the report. A running map reports at least once a minute.
+	Updated time.Time `json:"updated,omitzero"`
+}
+
+// The values of [MapReport.Status].
+const (
+	MapRunning  = "running"
+	MapFinished = "finished"
+	MapStopped  = "stopped"
+)
