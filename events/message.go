@@ -39,7 +39,7 @@ func EncodeValue(txn *eventspb.Txn, m proto.Message) ([]byte, error) {
 // sanitized returns a copy of m with invalid UTF-8 replaced.
 func sanitized(m *eventspb.Message) *eventspb.Message {
 	good := proto.CloneOf(m)
-	for _, text := range []*string{&good.Id, &good.Key, &good.ContentType, &good.Blob} {
+	for _, text := range []*string{&good.Id, &good.Key, &good.ContentType, &good.Blob, &good.Group} {
 		*text = validUTF8(*text)
 	}
 	good.Attributes = make(map[string]string, len(m.GetAttributes()))

@@ -43,7 +43,7 @@ import (
 // openToMembers lists the calls that a stolen non-voter can make. Review docs/threat-model.md before adding one.
 const openToMembers = `ControlService/Propose ControlService/ReadIndex ControlService/Follow ControlService/Sign ControlService/Check ControlService/Hello
 	Events/Commit Events/Lease Events/Renew Events/Read Events/Get Events/EndTurn Events/Range Events/Inspect Events/Browse Events/Cancel Events/Blobs
-	Events/Referrers Copies/Copy Blobs/Copy Blobs/Find Blobs/Get Blobs/Has Blobs/List Census Verify Applied Progress Sighting GossipKey CA
+	Events/CountGroup Events/Referrers Copies/Copy Blobs/Copy Blobs/Find Blobs/Get Blobs/Has Blobs/List Census Verify Applied Progress Sighting GossipKey CA
 	Status Diagnose Traffic Usage History Explain Access Outliers Logs Requests Consumers Stopping TakeOver Backfills WebSocket PassOn Preparations
 	Open Export FunctionRoot SignServer DayKey MatchV2`
 

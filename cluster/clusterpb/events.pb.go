@@ -401,7 +401,9 @@ type Trigger struct {
 	// Maximum events in flight across the cluster; 0 means unlimited.
 	MaxConcurrency uint32 `protobuf:"varint,27,opt,name=max_concurrency,json=maxConcurrency,proto3" json:"max_concurrency,omitempty"`
 	// If false, max_concurrency replaces the queue's window.
-	Adaptive  *bool        `protobuf:"varint,37,opt,name=adaptive,proto3,oneof" json:"adaptive,omitempty"`
+	Adaptive *bool `protobuf:"varint,37,opt,name=adaptive,proto3,oneof" json:"adaptive,omitempty"`
+	// Limits for each group of its queue.
+	PerGroup  *GroupLimits `protobuf:"bytes,38,opt,name=per_group,json=perGroup,proto3" json:"per_group,omitempty"`
 	Retry     *Retry       `protobuf:"bytes,28,opt,name=retry,proto3" json:"retry,omitempty"`
 	OnSuccess *Destination `protobuf:"bytes,29,opt,name=on_success,json=onSuccess,proto3" json:"on_success,omitempty"`
 	OnFailure *Destination `protobuf:"bytes,30,opt,name=on_failure,json=onFailure,proto3" json:"on_failure,omitempty"`
@@ -654,6 +656,13 @@ func (x *Trigger) GetAdaptive() bool {
 	return false
 }
 
+func (x *Trigger) GetPerGroup() *GroupLimits {
+	if x != nil {
+		return x.PerGroup
+	}
+	return nil
+}
+
 func (x *Trigger) GetRetry() *Retry {
 	if x != nil {
 		return x.Retry
@@ -815,6 +824,60 @@ func (*Trigger_Kafka) isTrigger_From() {}
 
 func (*Trigger_Jetstream) isTrigger_From() {}
 
+// GroupLimits hold for each group of a queue, across the cluster. 0 means unlimited.
+type GroupLimits struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The most calls in progress.
+	MaxConcurrency uint32 `protobuf:"varint,1,opt,name=max_concurrency,json=maxConcurrency,proto3" json:"max_concurrency,omitempty"`
+	Rate           *Rate  `protobuf:"bytes,2,opt,name=rate,proto3" json:"rate,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *GroupLimits) Reset() {
+	*x = GroupLimits{}
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupLimits) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupLimits) ProtoMessage() {}
+
+func (x *GroupLimits) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupLimits.ProtoReflect.Descriptor instead.
+func (*GroupLimits) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *GroupLimits) GetMaxConcurrency() uint32 {
+	if x != nil {
+		return x.MaxConcurrency
+	}
+	return 0
+}
+
+func (x *GroupLimits) GetRate() *Rate {
+	if x != nil {
+		return x.Rate
+	}
+	return nil
+}
+
 // SourceRef refers to a source in the same app. A queue has at most one trigger. Other
 // sources deliver every event to each of their triggers.
 type SourceRef struct {
@@ -827,7 +890,7 @@ type SourceRef struct {
 
 func (x *SourceRef) Reset() {
 	*x = SourceRef{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[3]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -839,7 +902,7 @@ func (x *SourceRef) String() string {
 func (*SourceRef) ProtoMessage() {}
 
 func (x *SourceRef) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[3]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -852,7 +915,7 @@ func (x *SourceRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SourceRef.ProtoReflect.Descriptor instead.
 func (*SourceRef) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{3}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *SourceRef) GetKind() string {
@@ -891,7 +954,7 @@ type Schedule struct {
 
 func (x *Schedule) Reset() {
 	*x = Schedule{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[4]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -903,7 +966,7 @@ func (x *Schedule) String() string {
 func (*Schedule) ProtoMessage() {}
 
 func (x *Schedule) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[4]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -916,7 +979,7 @@ func (x *Schedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Schedule.ProtoReflect.Descriptor instead.
 func (*Schedule) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{4}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Schedule) GetExpression() string {
@@ -1001,7 +1064,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[5]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1013,7 +1076,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[5]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1026,7 +1089,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{5}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Route) GetMethod() string {
@@ -1159,7 +1222,7 @@ type Authorizer struct {
 
 func (x *Authorizer) Reset() {
 	*x = Authorizer{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[6]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1171,7 +1234,7 @@ func (x *Authorizer) String() string {
 func (*Authorizer) ProtoMessage() {}
 
 func (x *Authorizer) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[6]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1184,7 +1247,7 @@ func (x *Authorizer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authorizer.ProtoReflect.Descriptor instead.
 func (*Authorizer) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{6}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Authorizer) GetFunction() string {
@@ -1262,7 +1325,7 @@ type StaticFiles struct {
 
 func (x *StaticFiles) Reset() {
 	*x = StaticFiles{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[7]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1274,7 +1337,7 @@ func (x *StaticFiles) String() string {
 func (*StaticFiles) ProtoMessage() {}
 
 func (x *StaticFiles) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[7]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1287,7 +1350,7 @@ func (x *StaticFiles) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StaticFiles.ProtoReflect.Descriptor instead.
 func (*StaticFiles) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{7}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *StaticFiles) GetDir() string {
@@ -1346,7 +1409,7 @@ type Domain struct {
 
 func (x *Domain) Reset() {
 	*x = Domain{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[8]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1358,7 +1421,7 @@ func (x *Domain) String() string {
 func (*Domain) ProtoMessage() {}
 
 func (x *Domain) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[8]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1371,7 +1434,7 @@ func (x *Domain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Domain.ProtoReflect.Descriptor instead.
 func (*Domain) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{8}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Domain) GetName() string {
@@ -1446,7 +1509,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[9]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1458,7 +1521,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[9]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1471,7 +1534,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{9}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Certificate) GetChain() [][]byte {
@@ -1518,7 +1581,7 @@ type Webhook struct {
 
 func (x *Webhook) Reset() {
 	*x = Webhook{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[10]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1530,7 +1593,7 @@ func (x *Webhook) String() string {
 func (*Webhook) ProtoMessage() {}
 
 func (x *Webhook) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[10]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1543,7 +1606,7 @@ func (x *Webhook) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Webhook.ProtoReflect.Descriptor instead.
 func (*Webhook) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{10}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Webhook) GetScheme() string {
@@ -1583,7 +1646,7 @@ type Cors struct {
 
 func (x *Cors) Reset() {
 	*x = Cors{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[11]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1595,7 +1658,7 @@ func (x *Cors) String() string {
 func (*Cors) ProtoMessage() {}
 
 func (x *Cors) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[11]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1608,7 +1671,7 @@ func (x *Cors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cors.ProtoReflect.Descriptor instead.
 func (*Cors) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{11}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Cors) GetOrigins() []string {
@@ -1665,7 +1728,7 @@ type StaticResponse struct {
 
 func (x *StaticResponse) Reset() {
 	*x = StaticResponse{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[12]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1677,7 +1740,7 @@ func (x *StaticResponse) String() string {
 func (*StaticResponse) ProtoMessage() {}
 
 func (x *StaticResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[12]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1690,7 +1753,7 @@ func (x *StaticResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StaticResponse.ProtoReflect.Descriptor instead.
 func (*StaticResponse) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{12}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *StaticResponse) GetStatus() uint32 {
@@ -1723,7 +1786,7 @@ type AsyncCalls struct {
 
 func (x *AsyncCalls) Reset() {
 	*x = AsyncCalls{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[13]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1735,7 +1798,7 @@ func (x *AsyncCalls) String() string {
 func (*AsyncCalls) ProtoMessage() {}
 
 func (x *AsyncCalls) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[13]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1748,7 +1811,7 @@ func (x *AsyncCalls) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AsyncCalls.ProtoReflect.Descriptor instead.
 func (*AsyncCalls) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{13}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{14}
 }
 
 // Retry limits how often and for how long an event is attempted before it is
@@ -1758,8 +1821,9 @@ type Retry struct {
 	// Total attempts, including the first. 0 means a default that depends on the function and on how it fails.
 	Attempts uint32 `protobuf:"varint,1,opt,name=attempts,proto3" json:"attempts,omitempty"`
 	// The delay before a retry grows from the minimum to the maximum.
-	MinBackoffMs  uint64 `protobuf:"varint,2,opt,name=min_backoff_ms,json=minBackoffMs,proto3" json:"min_backoff_ms,omitempty"`
-	MaxBackoffMs  uint64 `protobuf:"varint,3,opt,name=max_backoff_ms,json=maxBackoffMs,proto3" json:"max_backoff_ms,omitempty"`
+	MinBackoffMs uint64 `protobuf:"varint,2,opt,name=min_backoff_ms,json=minBackoffMs,proto3" json:"min_backoff_ms,omitempty"`
+	MaxBackoffMs uint64 `protobuf:"varint,3,opt,name=max_backoff_ms,json=maxBackoffMs,proto3" json:"max_backoff_ms,omitempty"`
+	// 0 means the default, towards which waiting for a limit, a key or a priority does not count.
 	MaxAgeMs      uint64 `protobuf:"varint,4,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1767,7 +1831,7 @@ type Retry struct {
 
 func (x *Retry) Reset() {
 	*x = Retry{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[14]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1779,7 +1843,7 @@ func (x *Retry) String() string {
 func (*Retry) ProtoMessage() {}
 
 func (x *Retry) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[14]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1792,7 +1856,7 @@ func (x *Retry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retry.ProtoReflect.Descriptor instead.
 func (*Retry) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{14}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Retry) GetAttempts() uint32 {
@@ -1836,7 +1900,7 @@ type Destination struct {
 
 func (x *Destination) Reset() {
 	*x = Destination{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[15]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1848,7 +1912,7 @@ func (x *Destination) String() string {
 func (*Destination) ProtoMessage() {}
 
 func (x *Destination) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[15]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1861,7 +1925,7 @@ func (x *Destination) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Destination.ProtoReflect.Descriptor instead.
 func (*Destination) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{15}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Destination) GetKind() string {
@@ -1891,7 +1955,7 @@ type Remote struct {
 
 func (x *Remote) Reset() {
 	*x = Remote{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[16]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1903,7 +1967,7 @@ func (x *Remote) String() string {
 func (*Remote) ProtoMessage() {}
 
 func (x *Remote) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[16]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1916,7 +1980,7 @@ func (x *Remote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remote.ProtoReflect.Descriptor instead.
 func (*Remote) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{16}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Remote) GetConnection() string {
@@ -1983,7 +2047,7 @@ type Connection struct {
 
 func (x *Connection) Reset() {
 	*x = Connection{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[17]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1995,7 +2059,7 @@ func (x *Connection) String() string {
 func (*Connection) ProtoMessage() {}
 
 func (x *Connection) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[17]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2008,7 +2072,7 @@ func (x *Connection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Connection.ProtoReflect.Descriptor instead.
 func (*Connection) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{17}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Connection) GetApp() string {
@@ -2162,7 +2226,7 @@ var File_cluster_clusterpb_events_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\n" +
-	"\x1ecluster/clusterpb/events.proto\x12\x10covey.cluster.v1\"\xac\b\n" +
+	"\x1ecluster/clusterpb/events.proto\x12\x10covey.cluster.v1\x1a\x1dcluster/clusterpb/model.proto\"\xac\b\n" +
 	"\x06Source\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03app\x18\x02 \x01(\tR\x03app\x12\x12\n" +
@@ -2207,7 +2271,7 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\n" +
 	"read_units\x18\x01 \x01(\x03R\treadUnits\x12\x1f\n" +
 	"\vwrite_units\x18\x02 \x01(\x03R\n" +
-	"writeUnits\"\x83\f\n" +
+	"writeUnits\"\xbf\f\n" +
 	"\aTrigger\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
@@ -2233,7 +2297,8 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\x05batch\x18\x19 \x01(\rR\x05batch\x12\x1b\n" +
 	"\twindow_ms\x18\x1a \x01(\x04R\bwindowMs\x12'\n" +
 	"\x0fmax_concurrency\x18\x1b \x01(\rR\x0emaxConcurrency\x12\x1f\n" +
-	"\badaptive\x18% \x01(\bH\x01R\badaptive\x88\x01\x01\x12-\n" +
+	"\badaptive\x18% \x01(\bH\x01R\badaptive\x88\x01\x01\x12:\n" +
+	"\tper_group\x18& \x01(\v2\x1d.covey.cluster.v1.GroupLimitsR\bperGroup\x12-\n" +
 	"\x05retry\x18\x1c \x01(\v2\x17.covey.cluster.v1.RetryR\x05retry\x12<\n" +
 	"\n" +
 	"on_success\x18\x1d \x01(\v2\x1d.covey.cluster.v1.DestinationR\tonSuccess\x12<\n" +
@@ -2257,7 +2322,10 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\x0eresume_unix_ms\x18- \x01(\x03R\fresumeUnixMs\x12\x17\n" +
 	"\aby_hand\x18. \x01(\bR\x06byHandB\x06\n" +
 	"\x04fromB\v\n" +
-	"\t_adaptive\"3\n" +
+	"\t_adaptive\"b\n" +
+	"\vGroupLimits\x12'\n" +
+	"\x0fmax_concurrency\x18\x01 \x01(\rR\x0emaxConcurrency\x12*\n" +
+	"\x04rate\x18\x02 \x01(\v2\x16.covey.cluster.v1.RateR\x04rate\"3\n" +
 	"\tSourceRef\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"\xb0\x01\n" +
@@ -2396,57 +2464,61 @@ func file_cluster_clusterpb_events_proto_rawDescGZIP() []byte {
 	return file_cluster_clusterpb_events_proto_rawDescData
 }
 
-var file_cluster_clusterpb_events_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_cluster_clusterpb_events_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_cluster_clusterpb_events_proto_goTypes = []any{
 	(*Source)(nil),         // 0: covey.cluster.v1.Source
 	(*Throughput)(nil),     // 1: covey.cluster.v1.Throughput
 	(*Trigger)(nil),        // 2: covey.cluster.v1.Trigger
-	(*SourceRef)(nil),      // 3: covey.cluster.v1.SourceRef
-	(*Schedule)(nil),       // 4: covey.cluster.v1.Schedule
-	(*Route)(nil),          // 5: covey.cluster.v1.Route
-	(*Authorizer)(nil),     // 6: covey.cluster.v1.Authorizer
-	(*StaticFiles)(nil),    // 7: covey.cluster.v1.StaticFiles
-	(*Domain)(nil),         // 8: covey.cluster.v1.Domain
-	(*Certificate)(nil),    // 9: covey.cluster.v1.Certificate
-	(*Webhook)(nil),        // 10: covey.cluster.v1.Webhook
-	(*Cors)(nil),           // 11: covey.cluster.v1.Cors
-	(*StaticResponse)(nil), // 12: covey.cluster.v1.StaticResponse
-	(*AsyncCalls)(nil),     // 13: covey.cluster.v1.AsyncCalls
-	(*Retry)(nil),          // 14: covey.cluster.v1.Retry
-	(*Destination)(nil),    // 15: covey.cluster.v1.Destination
-	(*Remote)(nil),         // 16: covey.cluster.v1.Remote
-	(*Connection)(nil),     // 17: covey.cluster.v1.Connection
-	nil,                    // 18: covey.cluster.v1.Source.TagsEntry
-	nil,                    // 19: covey.cluster.v1.Source.ClientAttributesEntry
-	nil,                    // 20: covey.cluster.v1.StaticResponse.HeadersEntry
+	(*GroupLimits)(nil),    // 3: covey.cluster.v1.GroupLimits
+	(*SourceRef)(nil),      // 4: covey.cluster.v1.SourceRef
+	(*Schedule)(nil),       // 5: covey.cluster.v1.Schedule
+	(*Route)(nil),          // 6: covey.cluster.v1.Route
+	(*Authorizer)(nil),     // 7: covey.cluster.v1.Authorizer
+	(*StaticFiles)(nil),    // 8: covey.cluster.v1.StaticFiles
+	(*Domain)(nil),         // 9: covey.cluster.v1.Domain
+	(*Certificate)(nil),    // 10: covey.cluster.v1.Certificate
+	(*Webhook)(nil),        // 11: covey.cluster.v1.Webhook
+	(*Cors)(nil),           // 12: covey.cluster.v1.Cors
+	(*StaticResponse)(nil), // 13: covey.cluster.v1.StaticResponse
+	(*AsyncCalls)(nil),     // 14: covey.cluster.v1.AsyncCalls
+	(*Retry)(nil),          // 15: covey.cluster.v1.Retry
+	(*Destination)(nil),    // 16: covey.cluster.v1.Destination
+	(*Remote)(nil),         // 17: covey.cluster.v1.Remote
+	(*Connection)(nil),     // 18: covey.cluster.v1.Connection
+	nil,                    // 19: covey.cluster.v1.Source.TagsEntry
+	nil,                    // 20: covey.cluster.v1.Source.ClientAttributesEntry
+	nil,                    // 21: covey.cluster.v1.StaticResponse.HeadersEntry
+	(*Rate)(nil),           // 22: covey.cluster.v1.Rate
 }
 var file_cluster_clusterpb_events_proto_depIdxs = []int32{
-	18, // 0: covey.cluster.v1.Source.tags:type_name -> covey.cluster.v1.Source.TagsEntry
-	19, // 1: covey.cluster.v1.Source.client_attributes:type_name -> covey.cluster.v1.Source.ClientAttributesEntry
+	19, // 0: covey.cluster.v1.Source.tags:type_name -> covey.cluster.v1.Source.TagsEntry
+	20, // 1: covey.cluster.v1.Source.client_attributes:type_name -> covey.cluster.v1.Source.ClientAttributesEntry
 	1,  // 2: covey.cluster.v1.Source.throughput:type_name -> covey.cluster.v1.Throughput
-	3,  // 3: covey.cluster.v1.Trigger.target:type_name -> covey.cluster.v1.SourceRef
-	3,  // 4: covey.cluster.v1.Trigger.source:type_name -> covey.cluster.v1.SourceRef
-	4,  // 5: covey.cluster.v1.Trigger.schedule:type_name -> covey.cluster.v1.Schedule
-	5,  // 6: covey.cluster.v1.Trigger.route:type_name -> covey.cluster.v1.Route
-	13, // 7: covey.cluster.v1.Trigger.async:type_name -> covey.cluster.v1.AsyncCalls
-	16, // 8: covey.cluster.v1.Trigger.kafka:type_name -> covey.cluster.v1.Remote
-	16, // 9: covey.cluster.v1.Trigger.jetstream:type_name -> covey.cluster.v1.Remote
-	14, // 10: covey.cluster.v1.Trigger.retry:type_name -> covey.cluster.v1.Retry
-	15, // 11: covey.cluster.v1.Trigger.on_success:type_name -> covey.cluster.v1.Destination
-	15, // 12: covey.cluster.v1.Trigger.on_failure:type_name -> covey.cluster.v1.Destination
-	15, // 13: covey.cluster.v1.Trigger.dead_letter:type_name -> covey.cluster.v1.Destination
-	10, // 14: covey.cluster.v1.Route.webhook:type_name -> covey.cluster.v1.Webhook
-	11, // 15: covey.cluster.v1.Route.cors:type_name -> covey.cluster.v1.Cors
-	12, // 16: covey.cluster.v1.Route.response:type_name -> covey.cluster.v1.StaticResponse
-	7,  // 17: covey.cluster.v1.Route.files:type_name -> covey.cluster.v1.StaticFiles
-	6,  // 18: covey.cluster.v1.Route.authorizer:type_name -> covey.cluster.v1.Authorizer
-	9,  // 19: covey.cluster.v1.Domain.certificate:type_name -> covey.cluster.v1.Certificate
-	20, // 20: covey.cluster.v1.StaticResponse.headers:type_name -> covey.cluster.v1.StaticResponse.HeadersEntry
-	21, // [21:21] is the sub-list for method output_type
-	21, // [21:21] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	4,  // 3: covey.cluster.v1.Trigger.target:type_name -> covey.cluster.v1.SourceRef
+	4,  // 4: covey.cluster.v1.Trigger.source:type_name -> covey.cluster.v1.SourceRef
+	5,  // 5: covey.cluster.v1.Trigger.schedule:type_name -> covey.cluster.v1.Schedule
+	6,  // 6: covey.cluster.v1.Trigger.route:type_name -> covey.cluster.v1.Route
+	14, // 7: covey.cluster.v1.Trigger.async:type_name -> covey.cluster.v1.AsyncCalls
+	17, // 8: covey.cluster.v1.Trigger.kafka:type_name -> covey.cluster.v1.Remote
+	17, // 9: covey.cluster.v1.Trigger.jetstream:type_name -> covey.cluster.v1.Remote
+	3,  // 10: covey.cluster.v1.Trigger.per_group:type_name -> covey.cluster.v1.GroupLimits
+	15, // 11: covey.cluster.v1.Trigger.retry:type_name -> covey.cluster.v1.Retry
+	16, // 12: covey.cluster.v1.Trigger.on_success:type_name -> covey.cluster.v1.Destination
+	16, // 13: covey.cluster.v1.Trigger.on_failure:type_name -> covey.cluster.v1.Destination
+	16, // 14: covey.cluster.v1.Trigger.dead_letter:type_name -> covey.cluster.v1.Destination
+	22, // 15: covey.cluster.v1.GroupLimits.rate:type_name -> covey.cluster.v1.Rate
+	11, // 16: covey.cluster.v1.Route.webhook:type_name -> covey.cluster.v1.Webhook
+	12, // 17: covey.cluster.v1.Route.cors:type_name -> covey.cluster.v1.Cors
+	13, // 18: covey.cluster.v1.Route.response:type_name -> covey.cluster.v1.StaticResponse
+	8,  // 19: covey.cluster.v1.Route.files:type_name -> covey.cluster.v1.StaticFiles
+	7,  // 20: covey.cluster.v1.Route.authorizer:type_name -> covey.cluster.v1.Authorizer
+	10, // 21: covey.cluster.v1.Domain.certificate:type_name -> covey.cluster.v1.Certificate
+	21, // 22: covey.cluster.v1.StaticResponse.headers:type_name -> covey.cluster.v1.StaticResponse.HeadersEntry
+	23, // [23:23] is the sub-list for method output_type
+	23, // [23:23] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_events_proto_init() }
@@ -2454,6 +2526,7 @@ func file_cluster_clusterpb_events_proto_init() {
 	if File_cluster_clusterpb_events_proto != nil {
 		return
 	}
+	file_cluster_clusterpb_model_proto_init()
 	file_cluster_clusterpb_events_proto_msgTypes[2].OneofWrappers = []any{
 		(*Trigger_Source)(nil),
 		(*Trigger_Schedule)(nil),
@@ -2468,7 +2541,7 @@ func file_cluster_clusterpb_events_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_events_proto_rawDesc), len(file_cluster_clusterpb_events_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   21,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

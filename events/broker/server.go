@@ -227,6 +227,11 @@ func (c localClient) Cancel(ctx context.Context, req *eventspb.CancelRequest, _ 
 	return c.server.Cancel(ctx, req)
 }
 
+// CountGroup implements eventspb.EventsClient.
+func (c localClient) CountGroup(ctx context.Context, req *eventspb.CountGroupRequest, _ ...grpc.CallOption) (*eventspb.CountGroupResponse, error) {
+	return c.server.CountGroup(ctx, req)
+}
+
 // Holding implements eventspb.EventsClient.
 func (c localClient) Holding(ctx context.Context, req *eventspb.HoldingRequest, _ ...grpc.CallOption) (*eventspb.HoldingResponse, error) {
 	return c.server.Holding(ctx, req)

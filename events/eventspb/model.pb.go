@@ -29,6 +29,56 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// Priority says which of a queue's waiting messages go first. A key's order goes before it.
+type Priority int32
+
+const (
+	Priority_PRIORITY_NORMAL Priority = 0
+	Priority_PRIORITY_HIGH   Priority = 1
+	Priority_PRIORITY_LOW    Priority = 2
+)
+
+// Enum value maps for Priority.
+var (
+	Priority_name = map[int32]string{
+		0: "PRIORITY_NORMAL",
+		1: "PRIORITY_HIGH",
+		2: "PRIORITY_LOW",
+	}
+	Priority_value = map[string]int32{
+		"PRIORITY_NORMAL": 0,
+		"PRIORITY_HIGH":   1,
+		"PRIORITY_LOW":    2,
+	}
+)
+
+func (x Priority) Enum() *Priority {
+	p := new(Priority)
+	*p = x
+	return p
+}
+
+func (x Priority) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Priority) Descriptor() protoreflect.EnumDescriptor {
+	return file_events_eventspb_model_proto_enumTypes[0].Descriptor()
+}
+
+func (Priority) Type() protoreflect.EnumType {
+	return &file_events_eventspb_model_proto_enumTypes[0]
+}
+
+func (x Priority) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Priority.Descriptor instead.
+func (Priority) EnumDescriptor() ([]byte, []int) {
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{0}
+}
+
 type Verdict int32
 
 const (
@@ -72,11 +122,11 @@ func (x Verdict) String() string {
 }
 
 func (Verdict) Descriptor() protoreflect.EnumDescriptor {
-	return file_events_eventspb_model_proto_enumTypes[0].Descriptor()
+	return file_events_eventspb_model_proto_enumTypes[1].Descriptor()
 }
 
 func (Verdict) Type() protoreflect.EnumType {
-	return &file_events_eventspb_model_proto_enumTypes[0]
+	return &file_events_eventspb_model_proto_enumTypes[1]
 }
 
 func (x Verdict) Number() protoreflect.EnumNumber {
@@ -85,7 +135,56 @@ func (x Verdict) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Verdict.Descriptor instead.
 func (Verdict) EnumDescriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{0}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{1}
+}
+
+type Ending int32
+
+const (
+	Ending_ENDING_SUCCEEDED Ending = 0
+	Ending_ENDING_FAILED    Ending = 1
+	Ending_ENDING_CANCELLED Ending = 2
+)
+
+// Enum value maps for Ending.
+var (
+	Ending_name = map[int32]string{
+		0: "ENDING_SUCCEEDED",
+		1: "ENDING_FAILED",
+		2: "ENDING_CANCELLED",
+	}
+	Ending_value = map[string]int32{
+		"ENDING_SUCCEEDED": 0,
+		"ENDING_FAILED":    1,
+		"ENDING_CANCELLED": 2,
+	}
+)
+
+func (x Ending) Enum() *Ending {
+	p := new(Ending)
+	*p = x
+	return p
+}
+
+func (x Ending) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Ending) Descriptor() protoreflect.EnumDescriptor {
+	return file_events_eventspb_model_proto_enumTypes[2].Descriptor()
+}
+
+func (Ending) Type() protoreflect.EnumType {
+	return &file_events_eventspb_model_proto_enumTypes[2]
+}
+
+func (x Ending) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Ending.Descriptor instead.
+func (Ending) EnumDescriptor() ([]byte, []int) {
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{2}
 }
 
 type State int32
@@ -127,11 +226,11 @@ func (x State) String() string {
 }
 
 func (State) Descriptor() protoreflect.EnumDescriptor {
-	return file_events_eventspb_model_proto_enumTypes[1].Descriptor()
+	return file_events_eventspb_model_proto_enumTypes[3].Descriptor()
 }
 
 func (State) Type() protoreflect.EnumType {
-	return &file_events_eventspb_model_proto_enumTypes[1]
+	return &file_events_eventspb_model_proto_enumTypes[3]
 }
 
 func (x State) Number() protoreflect.EnumNumber {
@@ -140,7 +239,7 @@ func (x State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use State.Descriptor instead.
 func (State) EnumDescriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{1}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{3}
 }
 
 type Hold_Reason int32
@@ -152,23 +251,30 @@ const (
 	Hold_REASON_MAX_IN_FLIGHT Hold_Reason = 2
 	Hold_REASON_RATE          Hold_Reason = 3
 	Hold_REASON_WINDOW        Hold_Reason = 4
+	// Every group that has ready messages is at its limit.
+	Hold_REASON_GROUP_CONCURRENCY Hold_Reason = 10
+	Hold_REASON_GROUP_RATE        Hold_Reason = 11
 )
 
 // Enum value maps for Hold_Reason.
 var (
 	Hold_Reason_name = map[int32]string{
-		0: "REASON_UNSPECIFIED",
-		1: "REASON_PAUSED",
-		2: "REASON_MAX_IN_FLIGHT",
-		3: "REASON_RATE",
-		4: "REASON_WINDOW",
+		0:  "REASON_UNSPECIFIED",
+		1:  "REASON_PAUSED",
+		2:  "REASON_MAX_IN_FLIGHT",
+		3:  "REASON_RATE",
+		4:  "REASON_WINDOW",
+		10: "REASON_GROUP_CONCURRENCY",
+		11: "REASON_GROUP_RATE",
 	}
 	Hold_Reason_value = map[string]int32{
-		"REASON_UNSPECIFIED":   0,
-		"REASON_PAUSED":        1,
-		"REASON_MAX_IN_FLIGHT": 2,
-		"REASON_RATE":          3,
-		"REASON_WINDOW":        4,
+		"REASON_UNSPECIFIED":       0,
+		"REASON_PAUSED":            1,
+		"REASON_MAX_IN_FLIGHT":     2,
+		"REASON_RATE":              3,
+		"REASON_WINDOW":            4,
+		"REASON_GROUP_CONCURRENCY": 10,
+		"REASON_GROUP_RATE":        11,
 	}
 )
 
@@ -183,11 +289,11 @@ func (x Hold_Reason) String() string {
 }
 
 func (Hold_Reason) Descriptor() protoreflect.EnumDescriptor {
-	return file_events_eventspb_model_proto_enumTypes[2].Descriptor()
+	return file_events_eventspb_model_proto_enumTypes[4].Descriptor()
 }
 
 func (Hold_Reason) Type() protoreflect.EnumType {
-	return &file_events_eventspb_model_proto_enumTypes[2]
+	return &file_events_eventspb_model_proto_enumTypes[4]
 }
 
 func (x Hold_Reason) Number() protoreflect.EnumNumber {
@@ -196,7 +302,7 @@ func (x Hold_Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Hold_Reason.Descriptor instead.
 func (Hold_Reason) EnumDescriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{32, 0}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{37, 0}
 }
 
 // Message is one event.
@@ -220,6 +326,10 @@ type Message struct {
 	// A queue delivers a barrier alone: after all earlier messages are done or dead, and
 	// before any later one, whatever their keys.
 	Barrier bool `protobuf:"varint,9,opt,name=barrier,proto3" json:"barrier,omitempty"`
+	// Whose work it is, such as a customer's. The name belongs to the queue's app. The groups of a queue
+	// take turns, and the messages without a group form one. Streams ignore it, and the priority.
+	Group    string   `protobuf:"bytes,10,opt,name=group,proto3" json:"group,omitempty"`
+	Priority Priority `protobuf:"varint,11,opt,name=priority,proto3,enum=covey.events.v1.Priority" json:"priority,omitempty"`
 	// Set if a kafka trigger consumed the message.
 	Kafka *KafkaRecord `protobuf:"bytes,210,opt,name=kafka,proto3" json:"kafka,omitempty"`
 	// The value is null, which deletes the key.
@@ -328,6 +438,20 @@ func (x *Message) GetBarrier() bool {
 		return x.Barrier
 	}
 	return false
+}
+
+func (x *Message) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *Message) GetPriority() Priority {
+	if x != nil {
+		return x.Priority
+	}
+	return Priority_PRIORITY_NORMAL
 }
 
 func (x *Message) GetKafka() *KafkaRecord {
@@ -598,7 +722,14 @@ type Append struct {
 	DeadReason string `protobuf:"bytes,200,opt,name=dead_reason,json=deadReason,proto3" json:"dead_reason,omitempty"`
 	Attempt    uint32 `protobuf:"varint,201,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// The message's blobs live for one call, and need fewer copies. Queues only.
-	Transient     bool `protobuf:"varint,6,opt,name=transient,proto3" json:"transient,omitempty"`
+	Transient bool `protobuf:"varint,6,opt,name=transient,proto3" json:"transient,omitempty"`
+	// If set, the message takes the place of the waiting ones with its dedup key. It is a duplicate only
+	// if an append with its ID and its dedup key has been applied within events.DedupWindow. Queues only.
+	Replace *Replace `protobuf:"bytes,7,opt,name=replace,proto3" json:"replace,omitempty"`
+	// If set, the message is the successor of the live message with this ID. A message has one successor,
+	// and the transaction is refused with a failed condition for a second.
+	ParentQueue   string `protobuf:"bytes,20,opt,name=parent_queue,json=parentQueue,proto3" json:"parent_queue,omitempty"`
+	ParentId      string `protobuf:"bytes,21,opt,name=parent_id,json=parentId,proto3" json:"parent_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -689,6 +820,91 @@ func (x *Append) GetTransient() bool {
 	return false
 }
 
+func (x *Append) GetReplace() *Replace {
+	if x != nil {
+		return x.Replace
+	}
+	return nil
+}
+
+func (x *Append) GetParentQueue() string {
+	if x != nil {
+		return x.ParentQueue
+	}
+	return ""
+}
+
+func (x *Append) GetParentId() string {
+	if x != nil {
+		return x.ParentId
+	}
+	return ""
+}
+
+// Replace says how an append removes the messages that it replaces.
+type Replace struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// See Purge.result.
+	Result *Put `protobuf:"bytes,1,opt,name=result,proto3" json:"result,omitempty"`
+	// The leased messages, which are kept. The leader fills this in.
+	Except []uint64 `protobuf:"varint,2,rep,packed,name=except,proto3" json:"except,omitempty"`
+	// A message that has the dedup key, but was appended without Replace. The leader fills this in.
+	Original      uint64 `protobuf:"varint,3,opt,name=original,proto3" json:"original,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Replace) Reset() {
+	*x = Replace{}
+	mi := &file_events_eventspb_model_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Replace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Replace) ProtoMessage() {}
+
+func (x *Replace) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_model_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Replace.ProtoReflect.Descriptor instead.
+func (*Replace) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Replace) GetResult() *Put {
+	if x != nil {
+		return x.Result
+	}
+	return nil
+}
+
+func (x *Replace) GetExcept() []uint64 {
+	if x != nil {
+		return x.Except
+	}
+	return nil
+}
+
+func (x *Replace) GetOriginal() uint64 {
+	if x != nil {
+		return x.Original
+	}
+	return 0
+}
+
 // Receipt identifies a stored message.
 type Receipt struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -703,7 +919,7 @@ type Receipt struct {
 
 func (x *Receipt) Reset() {
 	*x = Receipt{}
-	mi := &file_events_eventspb_model_proto_msgTypes[5]
+	mi := &file_events_eventspb_model_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -715,7 +931,7 @@ func (x *Receipt) String() string {
 func (*Receipt) ProtoMessage() {}
 
 func (x *Receipt) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[5]
+	mi := &file_events_eventspb_model_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -728,7 +944,7 @@ func (x *Receipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Receipt.ProtoReflect.Descriptor instead.
 func (*Receipt) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{5}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Receipt) GetSeq() uint64 {
@@ -773,7 +989,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_events_eventspb_model_proto_msgTypes[6]
+	mi := &file_events_eventspb_model_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -785,7 +1001,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[6]
+	mi := &file_events_eventspb_model_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -798,7 +1014,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{6}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Lease) GetQueue() string {
@@ -870,14 +1086,18 @@ type Settle struct {
 	// The call timed out, or its process crashed; see Delivery.crashes.
 	Crashed bool `protobuf:"varint,8,opt,name=crashed,proto3" json:"crashed,omitempty"`
 	// How many calls the message's batch has made, minus the one that its lease took from the function's rate.
-	ExtraCalls    int32 `protobuf:"zigzag32,10,opt,name=extra_calls,json=extraCalls,proto3" json:"extra_calls,omitempty"`
+	ExtraCalls int32 `protobuf:"zigzag32,10,opt,name=extra_calls,json=extraCalls,proto3" json:"extra_calls,omitempty"`
+	// How a message that is done counts in its group. Set it only for a message with a group.
+	Ending Ending `protobuf:"varint,11,opt,name=ending,proto3,enum=covey.events.v1.Ending" json:"ending,omitempty"`
+	// If set, the message's next deliveries add to this Delivery.waited_ms.
+	WaitedMs      int64 `protobuf:"varint,12,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Settle) Reset() {
 	*x = Settle{}
-	mi := &file_events_eventspb_model_proto_msgTypes[7]
+	mi := &file_events_eventspb_model_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -889,7 +1109,7 @@ func (x *Settle) String() string {
 func (*Settle) ProtoMessage() {}
 
 func (x *Settle) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[7]
+	mi := &file_events_eventspb_model_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -902,7 +1122,7 @@ func (x *Settle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settle.ProtoReflect.Descriptor instead.
 func (*Settle) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{7}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Settle) GetLease() *Lease {
@@ -975,6 +1195,20 @@ func (x *Settle) GetExtraCalls() int32 {
 	return 0
 }
 
+func (x *Settle) GetEnding() Ending {
+	if x != nil {
+		return x.Ending
+	}
+	return Ending_ENDING_SUCCEEDED
+}
+
+func (x *Settle) GetWaitedMs() int64 {
+	if x != nil {
+		return x.WaitedMs
+	}
+	return 0
+}
+
 // Delivery is a leased message.
 type Delivery struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -993,6 +1227,8 @@ type Delivery struct {
 	// The time since an event's first delivery, once that has failed. Before that, and for
 	// asynchronous calls, the time since the message was accepted or redriven.
 	AgeMs int64 `protobuf:"varint,5,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
+	// How much of age_ms the message was due, and waited for a limit, a key, a priority or its turn.
+	WaitedMs int64 `protobuf:"varint,9,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`
 	// The position in the stream that a subscription copied the message from, or 0.
 	Position      uint64 `protobuf:"varint,120,opt,name=position,proto3" json:"position,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1001,7 +1237,7 @@ type Delivery struct {
 
 func (x *Delivery) Reset() {
 	*x = Delivery{}
-	mi := &file_events_eventspb_model_proto_msgTypes[8]
+	mi := &file_events_eventspb_model_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1013,7 +1249,7 @@ func (x *Delivery) String() string {
 func (*Delivery) ProtoMessage() {}
 
 func (x *Delivery) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[8]
+	mi := &file_events_eventspb_model_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1026,7 +1262,7 @@ func (x *Delivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delivery.ProtoReflect.Descriptor instead.
 func (*Delivery) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{8}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Delivery) GetLease() *Lease {
@@ -1085,6 +1321,13 @@ func (x *Delivery) GetAgeMs() int64 {
 	return 0
 }
 
+func (x *Delivery) GetWaitedMs() int64 {
+	if x != nil {
+		return x.WaitedMs
+	}
+	return 0
+}
+
 func (x *Delivery) GetPosition() uint64 {
 	if x != nil {
 		return x.Position
@@ -1105,7 +1348,7 @@ type Batch struct {
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_events_eventspb_model_proto_msgTypes[9]
+	mi := &file_events_eventspb_model_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1117,7 +1360,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[9]
+	mi := &file_events_eventspb_model_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1130,7 +1373,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{9}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Batch) GetQueue() string {
@@ -1165,7 +1408,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_events_eventspb_model_proto_msgTypes[10]
+	mi := &file_events_eventspb_model_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1177,7 +1420,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[10]
+	mi := &file_events_eventspb_model_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1190,7 +1433,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{10}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Record) GetPosition() uint64 {
@@ -1222,14 +1465,16 @@ type Item struct {
 	// When the item expires, on the replicated clock.
 	DeadlineMs int64 `protobuf:"varint,8,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"`
 	// The stream that receives a change record when the item expires.
-	Emit          string `protobuf:"bytes,7,opt,name=emit,proto3" json:"emit,omitempty"`
+	Emit string `protobuf:"bytes,7,opt,name=emit,proto3" json:"emit,omitempty"`
+	// Set if the item is the Purge.result of a message.
+	Removed       *Removed `protobuf:"bytes,9,opt,name=removed,proto3" json:"removed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Item) Reset() {
 	*x = Item{}
-	mi := &file_events_eventspb_model_proto_msgTypes[11]
+	mi := &file_events_eventspb_model_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1241,7 +1486,7 @@ func (x *Item) String() string {
 func (*Item) ProtoMessage() {}
 
 func (x *Item) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[11]
+	mi := &file_events_eventspb_model_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1254,7 +1499,7 @@ func (x *Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Item.ProtoReflect.Descriptor instead.
 func (*Item) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{11}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Item) GetKey() string {
@@ -1313,6 +1558,100 @@ func (x *Item) GetEmit() string {
 	return ""
 }
 
+func (x *Item) GetRemoved() *Removed {
+	if x != nil {
+		return x.Removed
+	}
+	return nil
+}
+
+// Removed describes a message that was removed while it waited.
+type Removed struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in Message.
+	TimeUnixMs int64    `protobuf:"varint,1,opt,name=time_unix_ms,json=timeUnixMs,proto3" json:"time_unix_ms,omitempty"`
+	Key        string   `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Group      string   `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
+	Priority   Priority `protobuf:"varint,4,opt,name=priority,proto3,enum=covey.events.v1.Priority" json:"priority,omitempty"`
+	// As in Stored.
+	Attempt       uint32 `protobuf:"varint,5,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Lost          uint32 `protobuf:"varint,6,opt,name=lost,proto3" json:"lost,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Removed) Reset() {
+	*x = Removed{}
+	mi := &file_events_eventspb_model_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Removed) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Removed) ProtoMessage() {}
+
+func (x *Removed) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_model_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Removed.ProtoReflect.Descriptor instead.
+func (*Removed) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *Removed) GetTimeUnixMs() int64 {
+	if x != nil {
+		return x.TimeUnixMs
+	}
+	return 0
+}
+
+func (x *Removed) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *Removed) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *Removed) GetPriority() Priority {
+	if x != nil {
+		return x.Priority
+	}
+	return Priority_PRIORITY_NORMAL
+}
+
+func (x *Removed) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *Removed) GetLost() uint32 {
+	if x != nil {
+		return x.Lost
+	}
+	return 0
+}
+
 // Condition must be true for a transaction to apply. It is evaluated before the
 // transaction's own writes.
 type Condition struct {
@@ -1333,7 +1672,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_events_eventspb_model_proto_msgTypes[12]
+	mi := &file_events_eventspb_model_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1345,7 +1684,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[12]
+	mi := &file_events_eventspb_model_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1358,7 +1697,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{12}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Condition) GetKeyspace() string {
@@ -1494,14 +1833,16 @@ type Put struct {
 	// The item serves other items, as an index entry does. RangeResponse.total leaves it out.
 	Auxiliary bool `protobuf:"varint,12,opt,name=auxiliary,proto3" json:"auxiliary,omitempty"`
 	// The item's blobs live for one call, and need fewer copies.
-	Transient     bool `protobuf:"varint,13,opt,name=transient,proto3" json:"transient,omitempty"`
+	Transient bool `protobuf:"varint,13,opt,name=transient,proto3" json:"transient,omitempty"`
+	// Lists the item under a group of the keyspace's app; see RangeRequest.group.
+	Group         string `protobuf:"bytes,14,opt,name=group,proto3" json:"group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Put) Reset() {
 	*x = Put{}
-	mi := &file_events_eventspb_model_proto_msgTypes[13]
+	mi := &file_events_eventspb_model_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1513,7 +1854,7 @@ func (x *Put) String() string {
 func (*Put) ProtoMessage() {}
 
 func (x *Put) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[13]
+	mi := &file_events_eventspb_model_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1526,7 +1867,7 @@ func (x *Put) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Put.ProtoReflect.Descriptor instead.
 func (*Put) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{13}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Put) GetKeyspace() string {
@@ -1620,6 +1961,13 @@ func (x *Put) GetTransient() bool {
 	return false
 }
 
+func (x *Put) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
 // Timer appends a message to a queue at a date, once. The message's ID is the key of the timer's
 // item, and its time is the date. Writing or deleting the item disarms the timer.
 type Timer struct {
@@ -1632,7 +1980,7 @@ type Timer struct {
 
 func (x *Timer) Reset() {
 	*x = Timer{}
-	mi := &file_events_eventspb_model_proto_msgTypes[14]
+	mi := &file_events_eventspb_model_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1644,7 +1992,7 @@ func (x *Timer) String() string {
 func (*Timer) ProtoMessage() {}
 
 func (x *Timer) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[14]
+	mi := &file_events_eventspb_model_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1657,7 +2005,7 @@ func (x *Timer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timer.ProtoReflect.Descriptor instead.
 func (*Timer) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{14}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Timer) GetUnixMs() int64 {
@@ -1686,7 +2034,7 @@ type Delete struct {
 
 func (x *Delete) Reset() {
 	*x = Delete{}
-	mi := &file_events_eventspb_model_proto_msgTypes[15]
+	mi := &file_events_eventspb_model_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1698,7 +2046,7 @@ func (x *Delete) String() string {
 func (*Delete) ProtoMessage() {}
 
 func (x *Delete) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[15]
+	mi := &file_events_eventspb_model_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1711,7 +2059,7 @@ func (x *Delete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delete.ProtoReflect.Descriptor instead.
 func (*Delete) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{15}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Delete) GetKeyspace() string {
@@ -1750,7 +2098,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_events_eventspb_model_proto_msgTypes[16]
+	mi := &file_events_eventspb_model_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1762,7 +2110,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[16]
+	mi := &file_events_eventspb_model_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1775,7 +2123,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{16}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Change) GetKeyspace() string {
@@ -1833,7 +2181,7 @@ type Subscribe struct {
 
 func (x *Subscribe) Reset() {
 	*x = Subscribe{}
-	mi := &file_events_eventspb_model_proto_msgTypes[17]
+	mi := &file_events_eventspb_model_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1845,7 +2193,7 @@ func (x *Subscribe) String() string {
 func (*Subscribe) ProtoMessage() {}
 
 func (x *Subscribe) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[17]
+	mi := &file_events_eventspb_model_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1858,7 +2206,7 @@ func (x *Subscribe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subscribe.ProtoReflect.Descriptor instead.
 func (*Subscribe) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{17}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Subscribe) GetStream() string {
@@ -1952,7 +2300,7 @@ type Unsubscribe struct {
 
 func (x *Unsubscribe) Reset() {
 	*x = Unsubscribe{}
-	mi := &file_events_eventspb_model_proto_msgTypes[18]
+	mi := &file_events_eventspb_model_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1964,7 +2312,7 @@ func (x *Unsubscribe) String() string {
 func (*Unsubscribe) ProtoMessage() {}
 
 func (x *Unsubscribe) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[18]
+	mi := &file_events_eventspb_model_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1977,7 +2325,7 @@ func (x *Unsubscribe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unsubscribe.ProtoReflect.Descriptor instead.
 func (*Unsubscribe) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{18}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Unsubscribe) GetStream() string {
@@ -2003,14 +2351,17 @@ type Purge struct {
 	// Purge dead letters instead of waiting messages.
 	Dead bool `protobuf:"varint,3,opt,name=dead,proto3" json:"dead,omitempty"`
 	// The leased messages, which are kept. The leader fills this in.
-	Except        []uint64 `protobuf:"varint,4,rep,packed,name=except,proto3" json:"except,omitempty"`
+	Except []uint64 `protobuf:"varint,4,rep,packed,name=except,proto3" json:"except,omitempty"`
+	// If set, it is written for each message in seqs that is removed, under the message's ID followed by
+	// this Put's key. The item is listed under the message's group, and has Item.removed.
+	Result        *Put `protobuf:"bytes,5,opt,name=result,proto3" json:"result,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_events_eventspb_model_proto_msgTypes[19]
+	mi := &file_events_eventspb_model_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2022,7 +2373,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[19]
+	mi := &file_events_eventspb_model_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2035,7 +2386,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{19}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Purge) GetQueue() string {
@@ -2066,6 +2417,13 @@ func (x *Purge) GetExcept() []uint64 {
 	return nil
 }
 
+func (x *Purge) GetResult() *Put {
+	if x != nil {
+		return x.Result
+	}
+	return nil
+}
+
 // Redrive moves dead letters to the end of their queue, resets them to attempt 1 and
 // resets their age. It moves at most the oldest 10,000, so repeat it until
 // nothing moves.
@@ -2084,7 +2442,7 @@ type Redrive struct {
 
 func (x *Redrive) Reset() {
 	*x = Redrive{}
-	mi := &file_events_eventspb_model_proto_msgTypes[20]
+	mi := &file_events_eventspb_model_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2096,7 +2454,7 @@ func (x *Redrive) String() string {
 func (*Redrive) ProtoMessage() {}
 
 func (x *Redrive) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[20]
+	mi := &file_events_eventspb_model_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2109,7 +2467,7 @@ func (x *Redrive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redrive.ProtoReflect.Descriptor instead.
 func (*Redrive) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{20}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Redrive) GetQueue() string {
@@ -2154,7 +2512,7 @@ type Span struct {
 
 func (x *Span) Reset() {
 	*x = Span{}
-	mi := &file_events_eventspb_model_proto_msgTypes[21]
+	mi := &file_events_eventspb_model_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2166,7 +2524,7 @@ func (x *Span) String() string {
 func (*Span) ProtoMessage() {}
 
 func (x *Span) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[21]
+	mi := &file_events_eventspb_model_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2179,7 +2537,7 @@ func (x *Span) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Span.ProtoReflect.Descriptor instead.
 func (*Span) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{21}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Span) GetAfter() uint64 {
@@ -2220,7 +2578,7 @@ type Feed struct {
 
 func (x *Feed) Reset() {
 	*x = Feed{}
-	mi := &file_events_eventspb_model_proto_msgTypes[22]
+	mi := &file_events_eventspb_model_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2232,7 +2590,7 @@ func (x *Feed) String() string {
 func (*Feed) ProtoMessage() {}
 
 func (x *Feed) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[22]
+	mi := &file_events_eventspb_model_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2245,7 +2603,7 @@ func (x *Feed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Feed.ProtoReflect.Descriptor instead.
 func (*Feed) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{22}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Feed) GetStream() string {
@@ -2295,7 +2653,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_events_eventspb_model_proto_msgTypes[23]
+	mi := &file_events_eventspb_model_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2307,7 +2665,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[23]
+	mi := &file_events_eventspb_model_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2320,7 +2678,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{23}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Trim) GetStream() string {
@@ -2349,7 +2707,7 @@ type Drop struct {
 
 func (x *Drop) Reset() {
 	*x = Drop{}
-	mi := &file_events_eventspb_model_proto_msgTypes[24]
+	mi := &file_events_eventspb_model_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2361,7 +2719,7 @@ func (x *Drop) String() string {
 func (*Drop) ProtoMessage() {}
 
 func (x *Drop) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[24]
+	mi := &file_events_eventspb_model_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2374,7 +2732,7 @@ func (x *Drop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drop.ProtoReflect.Descriptor instead.
 func (*Drop) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{24}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Drop) GetQueue() string {
@@ -2409,7 +2767,7 @@ type Forget struct {
 
 func (x *Forget) Reset() {
 	*x = Forget{}
-	mi := &file_events_eventspb_model_proto_msgTypes[25]
+	mi := &file_events_eventspb_model_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2421,7 +2779,7 @@ func (x *Forget) String() string {
 func (*Forget) ProtoMessage() {}
 
 func (x *Forget) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[25]
+	mi := &file_events_eventspb_model_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2434,7 +2792,7 @@ func (x *Forget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Forget.ProtoReflect.Descriptor instead.
 func (*Forget) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{25}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Forget) GetStream() string {
@@ -2471,7 +2829,7 @@ type Referrer struct {
 
 func (x *Referrer) Reset() {
 	*x = Referrer{}
-	mi := &file_events_eventspb_model_proto_msgTypes[26]
+	mi := &file_events_eventspb_model_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2483,7 +2841,7 @@ func (x *Referrer) String() string {
 func (*Referrer) ProtoMessage() {}
 
 func (x *Referrer) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[26]
+	mi := &file_events_eventspb_model_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2496,7 +2854,7 @@ func (x *Referrer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Referrer.ProtoReflect.Descriptor instead.
 func (*Referrer) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{26}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Referrer) GetBlob() string {
@@ -2590,7 +2948,7 @@ type Txn struct {
 
 func (x *Txn) Reset() {
 	*x = Txn{}
-	mi := &file_events_eventspb_model_proto_msgTypes[27]
+	mi := &file_events_eventspb_model_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2602,7 +2960,7 @@ func (x *Txn) String() string {
 func (*Txn) ProtoMessage() {}
 
 func (x *Txn) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[27]
+	mi := &file_events_eventspb_model_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2615,7 +2973,7 @@ func (x *Txn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Txn.ProtoReflect.Descriptor instead.
 func (*Txn) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{27}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Txn) GetConditions() []*Condition {
@@ -2781,7 +3139,7 @@ type Bounds struct {
 
 func (x *Bounds) Reset() {
 	*x = Bounds{}
-	mi := &file_events_eventspb_model_proto_msgTypes[28]
+	mi := &file_events_eventspb_model_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2793,7 +3151,7 @@ func (x *Bounds) String() string {
 func (*Bounds) ProtoMessage() {}
 
 func (x *Bounds) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[28]
+	mi := &file_events_eventspb_model_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2806,7 +3164,7 @@ func (x *Bounds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bounds.ProtoReflect.Descriptor instead.
 func (*Bounds) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{28}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Bounds) GetDedupMs() int64 {
@@ -2844,14 +3202,20 @@ type Outcome struct {
 	// Where the next step of a Redrive's span begins, or 0 if there is none.
 	NextAfter uint64 `protobuf:"varint,5,opt,name=next_after,json=nextAfter,proto3" json:"next_after,omitempty"`
 	// The messages that a purge or a redrive may have made deliverable. Only the leader reads this.
-	Unblocked     []*Unblocked `protobuf:"bytes,6,rep,name=unblocked,proto3" json:"unblocked,omitempty"`
+	Unblocked []*Unblocked `protobuf:"bytes,6,rep,name=unblocked,proto3" json:"unblocked,omitempty"`
+	// The lines to which messages were added, except for the one without a group or a priority. Only the leader reads this.
+	Arrivals []*Arrival `protobuf:"bytes,7,rep,name=arrivals,proto3" json:"arrivals,omitempty"`
+	// The messages that appends have replaced. Only the leader reads this.
+	Replaced []*Replaced `protobuf:"bytes,8,rep,name=replaced,proto3" json:"replaced,omitempty"`
+	// The IDs of the groups whose last live message has left. Only the leader reads this.
+	Drained       []uint64 `protobuf:"varint,9,rep,packed,name=drained,proto3" json:"drained,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_events_eventspb_model_proto_msgTypes[29]
+	mi := &file_events_eventspb_model_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2863,7 +3227,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[29]
+	mi := &file_events_eventspb_model_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2876,7 +3240,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{29}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Outcome) GetReceipts() []*Receipt {
@@ -2921,6 +3285,245 @@ func (x *Outcome) GetUnblocked() []*Unblocked {
 	return nil
 }
 
+func (x *Outcome) GetArrivals() []*Arrival {
+	if x != nil {
+		return x.Arrivals
+	}
+	return nil
+}
+
+func (x *Outcome) GetReplaced() []*Replaced {
+	if x != nil {
+		return x.Replaced
+	}
+	return nil
+}
+
+func (x *Outcome) GetDrained() []uint64 {
+	if x != nil {
+		return x.Drained
+	}
+	return nil
+}
+
+// Arrival names the first message that a transaction has added to a line. A line holds the messages of
+// one queue that have the same group and priority.
+type Arrival struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Queue         string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
+	GroupId       uint64                 `protobuf:"varint,2,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
+	Priority      Priority               `protobuf:"varint,3,opt,name=priority,proto3,enum=covey.events.v1.Priority" json:"priority,omitempty"`
+	Seq           uint64                 `protobuf:"varint,4,opt,name=seq,proto3" json:"seq,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Arrival) Reset() {
+	*x = Arrival{}
+	mi := &file_events_eventspb_model_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Arrival) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Arrival) ProtoMessage() {}
+
+func (x *Arrival) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_model_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Arrival.ProtoReflect.Descriptor instead.
+func (*Arrival) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *Arrival) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *Arrival) GetGroupId() uint64 {
+	if x != nil {
+		return x.GroupId
+	}
+	return 0
+}
+
+func (x *Arrival) GetPriority() Priority {
+	if x != nil {
+		return x.Priority
+	}
+	return Priority_PRIORITY_NORMAL
+}
+
+func (x *Arrival) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+// Replaced names a message that an append has removed.
+type Replaced struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Queue         string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
+	Seq           uint64                 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
+	Id            string                 `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Replaced) Reset() {
+	*x = Replaced{}
+	mi := &file_events_eventspb_model_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Replaced) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Replaced) ProtoMessage() {}
+
+func (x *Replaced) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_model_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Replaced.ProtoReflect.Descriptor instead.
+func (*Replaced) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *Replaced) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *Replaced) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *Replaced) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+// GroupInfo counts the messages of a group, in all queues of its app.
+type GroupInfo struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Waiting   uint64                 `protobuf:"varint,1,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	Running   uint64                 `protobuf:"varint,2,opt,name=running,proto3" json:"running,omitempty"`
+	Succeeded uint64                 `protobuf:"varint,3,opt,name=succeeded,proto3" json:"succeeded,omitempty"`
+	// It includes the dead letters.
+	Failed    uint64 `protobuf:"varint,4,opt,name=failed,proto3" json:"failed,omitempty"`
+	Cancelled uint64 `protobuf:"varint,5,opt,name=cancelled,proto3" json:"cancelled,omitempty"`
+	// The sorted names of the queues in which it has live messages or dead letters.
+	Queues        []string `protobuf:"bytes,6,rep,name=queues,proto3" json:"queues,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupInfo) Reset() {
+	*x = GroupInfo{}
+	mi := &file_events_eventspb_model_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupInfo) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupInfo) ProtoMessage() {}
+
+func (x *GroupInfo) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_model_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupInfo.ProtoReflect.Descriptor instead.
+func (*GroupInfo) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *GroupInfo) GetWaiting() uint64 {
+	if x != nil {
+		return x.Waiting
+	}
+	return 0
+}
+
+func (x *GroupInfo) GetRunning() uint64 {
+	if x != nil {
+		return x.Running
+	}
+	return 0
+}
+
+func (x *GroupInfo) GetSucceeded() uint64 {
+	if x != nil {
+		return x.Succeeded
+	}
+	return 0
+}
+
+func (x *GroupInfo) GetFailed() uint64 {
+	if x != nil {
+		return x.Failed
+	}
+	return 0
+}
+
+func (x *GroupInfo) GetCancelled() uint64 {
+	if x != nil {
+		return x.Cancelled
+	}
+	return 0
+}
+
+func (x *GroupInfo) GetQueues() []string {
+	if x != nil {
+		return x.Queues
+	}
+	return nil
+}
+
 // Unblocked names messages that no longer wait for a backoff, or for an earlier message with their key.
 type Unblocked struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2932,7 +3535,7 @@ type Unblocked struct {
 
 func (x *Unblocked) Reset() {
 	*x = Unblocked{}
-	mi := &file_events_eventspb_model_proto_msgTypes[30]
+	mi := &file_events_eventspb_model_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2944,7 +3547,7 @@ func (x *Unblocked) String() string {
 func (*Unblocked) ProtoMessage() {}
 
 func (x *Unblocked) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[30]
+	mi := &file_events_eventspb_model_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2957,7 +3560,7 @@ func (x *Unblocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unblocked.ProtoReflect.Descriptor instead.
 func (*Unblocked) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{30}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Unblocked) GetQueue() string {
@@ -3000,7 +3603,7 @@ type QueueInfo struct {
 
 func (x *QueueInfo) Reset() {
 	*x = QueueInfo{}
-	mi := &file_events_eventspb_model_proto_msgTypes[31]
+	mi := &file_events_eventspb_model_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3012,7 +3615,7 @@ func (x *QueueInfo) String() string {
 func (*QueueInfo) ProtoMessage() {}
 
 func (x *QueueInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[31]
+	mi := &file_events_eventspb_model_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3025,7 +3628,7 @@ func (x *QueueInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueInfo.ProtoReflect.Descriptor instead.
 func (*QueueInfo) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{31}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *QueueInfo) GetQueue() string {
@@ -3122,7 +3725,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_events_eventspb_model_proto_msgTypes[32]
+	mi := &file_events_eventspb_model_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3134,7 +3737,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[32]
+	mi := &file_events_eventspb_model_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3147,7 +3750,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{32}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Hold) GetReason() Hold_Reason {
@@ -3202,7 +3805,7 @@ type Failing struct {
 
 func (x *Failing) Reset() {
 	*x = Failing{}
-	mi := &file_events_eventspb_model_proto_msgTypes[33]
+	mi := &file_events_eventspb_model_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3214,7 +3817,7 @@ func (x *Failing) String() string {
 func (*Failing) ProtoMessage() {}
 
 func (x *Failing) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[33]
+	mi := &file_events_eventspb_model_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3227,7 +3830,7 @@ func (x *Failing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failing.ProtoReflect.Descriptor instead.
 func (*Failing) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{33}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Failing) GetCount() uint64 {
@@ -3289,7 +3892,7 @@ type StreamInfo struct {
 
 func (x *StreamInfo) Reset() {
 	*x = StreamInfo{}
-	mi := &file_events_eventspb_model_proto_msgTypes[34]
+	mi := &file_events_eventspb_model_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3301,7 +3904,7 @@ func (x *StreamInfo) String() string {
 func (*StreamInfo) ProtoMessage() {}
 
 func (x *StreamInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[34]
+	mi := &file_events_eventspb_model_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3314,7 +3917,7 @@ func (x *StreamInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamInfo.ProtoReflect.Descriptor instead.
 func (*StreamInfo) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{34}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *StreamInfo) GetStream() string {
@@ -3371,7 +3974,7 @@ type Cursor struct {
 
 func (x *Cursor) Reset() {
 	*x = Cursor{}
-	mi := &file_events_eventspb_model_proto_msgTypes[35]
+	mi := &file_events_eventspb_model_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3383,7 +3986,7 @@ func (x *Cursor) String() string {
 func (*Cursor) ProtoMessage() {}
 
 func (x *Cursor) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[35]
+	mi := &file_events_eventspb_model_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3396,7 +3999,7 @@ func (x *Cursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cursor.ProtoReflect.Descriptor instead.
 func (*Cursor) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{35}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Cursor) GetQueue() string {
@@ -3436,6 +4039,13 @@ type Stored struct {
 	FailedOn string `protobuf:"bytes,12,opt,name=failed_on,json=failedOn,proto3" json:"failed_on,omitempty"`
 	// How many of the earlier attempts timed out or crashed.
 	Crashes uint32 `protobuf:"varint,13,opt,name=crashes,proto3" json:"crashes,omitempty"`
+	// The line in which it waits. The group's ID is 0 if it has none, or came from a stream.
+	GroupId  uint64   `protobuf:"varint,14,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
+	Priority Priority `protobuf:"varint,15,opt,name=priority,proto3,enum=covey.events.v1.Priority" json:"priority,omitempty"`
+	// The dedup key, if it was appended with Replace.
+	ReplaceKey string `protobuf:"bytes,16,opt,name=replace_key,json=replaceKey,proto3" json:"replace_key,omitempty"`
+	// The last Settle.waited_ms.
+	WaitedMs int64 `protobuf:"varint,17,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`
 	// The position in the stream that a subscription copied the message from, or 0.
 	Position      uint64 `protobuf:"varint,120,opt,name=position,proto3" json:"position,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3444,7 +4054,7 @@ type Stored struct {
 
 func (x *Stored) Reset() {
 	*x = Stored{}
-	mi := &file_events_eventspb_model_proto_msgTypes[36]
+	mi := &file_events_eventspb_model_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3456,7 +4066,7 @@ func (x *Stored) String() string {
 func (*Stored) ProtoMessage() {}
 
 func (x *Stored) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[36]
+	mi := &file_events_eventspb_model_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3469,7 +4079,7 @@ func (x *Stored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stored.ProtoReflect.Descriptor instead.
 func (*Stored) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{36}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Stored) GetQueue() string {
@@ -3563,6 +4173,34 @@ func (x *Stored) GetCrashes() uint32 {
 	return 0
 }
 
+func (x *Stored) GetGroupId() uint64 {
+	if x != nil {
+		return x.GroupId
+	}
+	return 0
+}
+
+func (x *Stored) GetPriority() Priority {
+	if x != nil {
+		return x.Priority
+	}
+	return Priority_PRIORITY_NORMAL
+}
+
+func (x *Stored) GetReplaceKey() string {
+	if x != nil {
+		return x.ReplaceKey
+	}
+	return ""
+}
+
+func (x *Stored) GetWaitedMs() int64 {
+	if x != nil {
+		return x.WaitedMs
+	}
+	return 0
+}
+
 func (x *Stored) GetPosition() uint64 {
 	if x != nil {
 		return x.Position
@@ -3574,7 +4212,7 @@ var File_events_eventspb_model_proto protoreflect.FileDescriptor
 
 const file_events_eventspb_model_proto_rawDesc = "" +
 	"\n" +
-	"\x1bevents/eventspb/model.proto\x12\x0fcovey.events.v1\x1a\x1cevents/eventspb/object.proto\"\xe2\x04\n" +
+	"\x1bevents/eventspb/model.proto\x12\x0fcovey.events.v1\x1a\x1cevents/eventspb/object.proto\"\xaf\x05\n" +
 	"\aMessage\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12!\n" +
@@ -3588,7 +4226,10 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"blob_bytes\x18\a \x01(\x03R\tblobBytes\x12 \n" +
 	"\ftime_unix_ms\x18\b \x01(\x03R\n" +
 	"timeUnixMs\x12\x18\n" +
-	"\abarrier\x18\t \x01(\bR\abarrier\x123\n" +
+	"\abarrier\x18\t \x01(\bR\abarrier\x12\x14\n" +
+	"\x05group\x18\n" +
+	" \x01(\tR\x05group\x125\n" +
+	"\bpriority\x18\v \x01(\x0e2\x19.covey.events.v1.PriorityR\bpriority\x123\n" +
 	"\x05kafka\x18\xd2\x01 \x01(\v2\x1c.covey.events.v1.KafkaRecordR\x05kafka\x12\x1d\n" +
 	"\ttombstone\x18\xd3\x01 \x01(\bR\ttombstone\x12/\n" +
 	"\x06pieces\x18\xea\x03 \x03(\v2\x16.covey.events.v1.PieceR\x06pieces\x12\x17\n" +
@@ -3613,7 +4254,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\benvelope\x18\a \x01(\fR\benvelope\"7\n" +
 	"\vKafkaHeader\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value\"\xdc\x01\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\"\xd0\x02\n" +
 	"\x06Append\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x16\n" +
 	"\x06stream\x18\x02 \x01(\tR\x06stream\x12\x18\n" +
@@ -3623,7 +4264,14 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\vdead_reason\x18\xc8\x01 \x01(\tR\n" +
 	"deadReason\x12\x19\n" +
 	"\aattempt\x18\xc9\x01 \x01(\rR\aattempt\x12\x1c\n" +
-	"\ttransient\x18\x06 \x01(\bR\ttransient\"I\n" +
+	"\ttransient\x18\x06 \x01(\bR\ttransient\x122\n" +
+	"\areplace\x18\a \x01(\v2\x18.covey.events.v1.ReplaceR\areplace\x12!\n" +
+	"\fparent_queue\x18\x14 \x01(\tR\vparentQueue\x12\x1b\n" +
+	"\tparent_id\x18\x15 \x01(\tR\bparentId\"k\n" +
+	"\aReplace\x12,\n" +
+	"\x06result\x18\x01 \x01(\v2\x14.covey.events.v1.PutR\x06result\x12\x16\n" +
+	"\x06except\x18\x02 \x03(\x04R\x06except\x12\x1a\n" +
+	"\boriginal\x18\x03 \x01(\x04R\boriginal\"I\n" +
 	"\aReceipt\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1c\n" +
@@ -3635,7 +4283,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x05token\x18\xc8\x01 \x01(\tR\x05token\x12\x1d\n" +
 	"\texclusive\x18\xb4\x01 \x01(\bR\texclusive\x12\x11\n" +
 	"\x03job\x18\xb5\x01 \x01(\bR\x03job\x12\x15\n" +
-	"\x05fence\x18\xb6\x01 \x01(\x04R\x05fence\"\xb7\x02\n" +
+	"\x05fence\x18\xb6\x01 \x01(\x04R\x05fence\"\x85\x03\n" +
 	"\x06Settle\x12,\n" +
 	"\x05lease\x18\x01 \x01(\v2\x16.covey.events.v1.LeaseR\x05lease\x122\n" +
 	"\averdict\x18\x02 \x01(\x0e2\x18.covey.events.v1.VerdictR\averdict\x12\x19\n" +
@@ -3648,7 +4296,9 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\acrashed\x18\b \x01(\bR\acrashed\x12\x1f\n" +
 	"\vextra_calls\x18\n" +
 	" \x01(\x11R\n" +
-	"extraCalls\"\xa6\x02\n" +
+	"extraCalls\x12/\n" +
+	"\x06ending\x18\v \x01(\x0e2\x17.covey.events.v1.EndingR\x06ending\x12\x1b\n" +
+	"\twaited_ms\x18\f \x01(\x03R\bwaitedMs\"\xc3\x02\n" +
 	"\bDelivery\x12,\n" +
 	"\x05lease\x18\x01 \x01(\v2\x16.covey.events.v1.LeaseR\x05lease\x122\n" +
 	"\amessage\x18\x02 \x01(\v2\x18.covey.events.v1.MessageR\amessage\x12\x19\n" +
@@ -3658,7 +4308,8 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\tfailed_on\x18\x06 \x01(\tR\bfailedOn\x12\x12\n" +
 	"\x04lost\x18\a \x01(\rR\x04lost\x12\x18\n" +
 	"\acrashes\x18\b \x01(\rR\acrashes\x12\x15\n" +
-	"\x06age_ms\x18\x05 \x01(\x03R\x05ageMs\x12\x1a\n" +
+	"\x06age_ms\x18\x05 \x01(\x03R\x05ageMs\x12\x1b\n" +
+	"\twaited_ms\x18\t \x01(\x03R\bwaitedMs\x12\x1a\n" +
 	"\bposition\x18x \x01(\x04R\bposition\"p\n" +
 	"\x05Batch\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x129\n" +
@@ -3668,7 +4319,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x06wanted\x18\x03 \x01(\bR\x06wanted\"X\n" +
 	"\x06Record\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x122\n" +
-	"\amessage\x18\x02 \x01(\v2\x18.covey.events.v1.MessageR\amessage\"\xeb\x01\n" +
+	"\amessage\x18\x02 \x01(\v2\x18.covey.events.v1.MessageR\amessage\"\x9f\x02\n" +
 	"\x04Item\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1a\n" +
@@ -3678,7 +4329,16 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x0fexpires_unix_ms\x18\x06 \x01(\x03R\rexpiresUnixMs\x12\x1f\n" +
 	"\vdeadline_ms\x18\b \x01(\x03R\n" +
 	"deadlineMs\x12\x12\n" +
-	"\x04emit\x18\a \x01(\tR\x04emit\"\xc3\x01\n" +
+	"\x04emit\x18\a \x01(\tR\x04emit\x122\n" +
+	"\aremoved\x18\t \x01(\v2\x18.covey.events.v1.RemovedR\aremoved\"\xb8\x01\n" +
+	"\aRemoved\x12 \n" +
+	"\ftime_unix_ms\x18\x01 \x01(\x03R\n" +
+	"timeUnixMs\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
+	"\x05group\x18\x03 \x01(\tR\x05group\x125\n" +
+	"\bpriority\x18\x04 \x01(\x0e2\x19.covey.events.v1.PriorityR\bpriority\x12\x18\n" +
+	"\aattempt\x18\x05 \x01(\rR\aattempt\x12\x12\n" +
+	"\x04lost\x18\x06 \x01(\rR\x04lost\"\xc3\x01\n" +
 	"\tCondition\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x1c\n" +
@@ -3687,7 +4347,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x06exists\x18\x05 \x01(\bH\x00R\x06exists\x12\x18\n" +
 	"\x06newest\x18\x06 \x01(\x04H\x00R\x06newest\x12\x16\n" +
 	"\x05fewer\x18\a \x01(\x04H\x00R\x05fewerB\x06\n" +
-	"\x04test\"\xec\x02\n" +
+	"\x04test\"\x82\x03\n" +
 	"\x03Put\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
@@ -3704,7 +4364,8 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	" \x01(\tR\x04owns\x12\"\n" +
 	"\rquiet_if_same\x18\v \x01(\bR\vquietIfSame\x12\x1c\n" +
 	"\tauxiliary\x18\f \x01(\bR\tauxiliary\x12\x1c\n" +
-	"\ttransient\x18\r \x01(\bR\ttransient\"6\n" +
+	"\ttransient\x18\r \x01(\bR\ttransient\x12\x14\n" +
+	"\x05group\x18\x0e \x01(\tR\x05group\"6\n" +
 	"\x05Timer\x12\x17\n" +
 	"\aunix_ms\x18\x01 \x01(\x03R\x06unixMs\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\"J\n" +
@@ -3729,12 +4390,13 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x04from\";\n" +
 	"\vUnsubscribe\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x14\n" +
-	"\x05queue\x18\x02 \x01(\tR\x05queue\"]\n" +
+	"\x05queue\x18\x02 \x01(\tR\x05queue\"\x8b\x01\n" +
 	"\x05Purge\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04seqs\x18\x02 \x03(\x04R\x04seqs\x12\x12\n" +
 	"\x04dead\x18\x03 \x01(\bR\x04dead\x12\x16\n" +
-	"\x06except\x18\x04 \x03(\x04R\x06except\"\x8a\x01\n" +
+	"\x06except\x18\x04 \x03(\x04R\x06except\x12,\n" +
+	"\x06result\x18\x05 \x01(\v2\x14.covey.events.v1.PutR\x06result\"\x8a\x01\n" +
 	"\aRedrive\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04seqs\x18\x02 \x03(\x04R\x04seqs\x12*\n" +
@@ -3804,7 +4466,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x06Bounds\x12\x19\n" +
 	"\bdedup_ms\x18\x01 \x01(\x03R\adedupMs\x12\x14\n" +
 	"\x05sweep\x18\x02 \x01(\x03R\x05sweep\x12\x12\n" +
-	"\x04bulk\x18\x03 \x01(\x03R\x04bulk\"\xe0\x01\n" +
+	"\x04bulk\x18\x03 \x01(\x03R\x04bulk\"\xe7\x02\n" +
 	"\aOutcome\x124\n" +
 	"\breceipts\x18\x01 \x03(\v2\x18.covey.events.v1.ReceiptR\breceipts\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x14\n" +
@@ -3812,7 +4474,26 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x05fired\x18\x04 \x03(\tR\x05fired\x12\x1d\n" +
 	"\n" +
 	"next_after\x18\x05 \x01(\x04R\tnextAfter\x128\n" +
-	"\tunblocked\x18\x06 \x03(\v2\x1a.covey.events.v1.UnblockedR\tunblocked\"5\n" +
+	"\tunblocked\x18\x06 \x03(\v2\x1a.covey.events.v1.UnblockedR\tunblocked\x124\n" +
+	"\barrivals\x18\a \x03(\v2\x18.covey.events.v1.ArrivalR\barrivals\x125\n" +
+	"\breplaced\x18\b \x03(\v2\x19.covey.events.v1.ReplacedR\breplaced\x12\x18\n" +
+	"\adrained\x18\t \x03(\x04R\adrained\"\x83\x01\n" +
+	"\aArrival\x12\x14\n" +
+	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x19\n" +
+	"\bgroup_id\x18\x02 \x01(\x04R\agroupId\x125\n" +
+	"\bpriority\x18\x03 \x01(\x0e2\x19.covey.events.v1.PriorityR\bpriority\x12\x10\n" +
+	"\x03seq\x18\x04 \x01(\x04R\x03seq\"B\n" +
+	"\bReplaced\x12\x14\n" +
+	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x10\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x0e\n" +
+	"\x02id\x18\x03 \x01(\tR\x02id\"\xab\x01\n" +
+	"\tGroupInfo\x12\x18\n" +
+	"\awaiting\x18\x01 \x01(\x04R\awaiting\x12\x18\n" +
+	"\arunning\x18\x02 \x01(\x04R\arunning\x12\x1c\n" +
+	"\tsucceeded\x18\x03 \x01(\x04R\tsucceeded\x12\x16\n" +
+	"\x06failed\x18\x04 \x01(\x04R\x06failed\x12\x1c\n" +
+	"\tcancelled\x18\x05 \x01(\x04R\tcancelled\x12\x16\n" +
+	"\x06queues\x18\x06 \x03(\tR\x06queues\"5\n" +
 	"\tUnblocked\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04seqs\x18\x02 \x03(\x04R\x04seqs\"\xcd\x02\n" +
@@ -3828,20 +4509,23 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\bupcoming\x18\xf4\x03 \x01(\x04R\bupcoming\x12)\n" +
 	"\x04hold\x18\t \x01(\v2\x15.covey.events.v1.HoldR\x04hold\x122\n" +
 	"\afailing\x18\n" +
-	" \x01(\v2\x18.covey.events.v1.FailingR\afailing\"\x9a\x02\n" +
+	" \x01(\v2\x18.covey.events.v1.FailingR\afailing\"\xd0\x02\n" +
 	"\x04Hold\x124\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x1c.covey.events.v1.Hold.ReasonR\x06reason\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x01R\x05limit\x12\x17\n" +
 	"\abase_us\x18\x03 \x01(\x03R\x06baseUs\x12\x1b\n" +
 	"\tlatest_us\x18\x04 \x01(\x03R\blatestUs\x12\x1d\n" +
 	"\n" +
-	"hanging_ms\x18\x05 \x01(\x03R\thangingMs\"q\n" +
+	"hanging_ms\x18\x05 \x01(\x03R\thangingMs\"\xa6\x01\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rREASON_PAUSED\x10\x01\x12\x18\n" +
 	"\x14REASON_MAX_IN_FLIGHT\x10\x02\x12\x0f\n" +
 	"\vREASON_RATE\x10\x03\x12\x11\n" +
-	"\rREASON_WINDOW\x10\x04\"\x93\x01\n" +
+	"\rREASON_WINDOW\x10\x04\x12\x1c\n" +
+	"\x18REASON_GROUP_CONCURRENCY\x10\n" +
+	"\x12\x15\n" +
+	"\x11REASON_GROUP_RATE\x10\v\"\x93\x01\n" +
 	"\aFailing\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1a\n" +
@@ -3859,7 +4543,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x06newest\x18\x06 \x01(\x04R\x06newest\":\n" +
 	"\x06Cursor\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x1a\n" +
-	"\bposition\x18\x02 \x01(\x04R\bposition\"\xa4\x03\n" +
+	"\bposition\x18\x02 \x01(\x04R\bposition\"\xb4\x04\n" +
 	"\x06Stored\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x18\n" +
@@ -3875,14 +4559,27 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x04node\x18\b \x01(\tR\x04node\x12\x12\n" +
 	"\x04lost\x18\t \x01(\rR\x04lost\x12\x1b\n" +
 	"\tfailed_on\x18\f \x01(\tR\bfailedOn\x12\x18\n" +
-	"\acrashes\x18\r \x01(\rR\acrashes\x12\x1a\n" +
-	"\bposition\x18x \x01(\x04R\bposition*n\n" +
+	"\acrashes\x18\r \x01(\rR\acrashes\x12\x19\n" +
+	"\bgroup_id\x18\x0e \x01(\x04R\agroupId\x125\n" +
+	"\bpriority\x18\x0f \x01(\x0e2\x19.covey.events.v1.PriorityR\bpriority\x12\x1f\n" +
+	"\vreplace_key\x18\x10 \x01(\tR\n" +
+	"replaceKey\x12\x1b\n" +
+	"\twaited_ms\x18\x11 \x01(\x03R\bwaitedMs\x12\x1a\n" +
+	"\bposition\x18x \x01(\x04R\bposition*D\n" +
+	"\bPriority\x12\x13\n" +
+	"\x0fPRIORITY_NORMAL\x10\x00\x12\x11\n" +
+	"\rPRIORITY_HIGH\x10\x01\x12\x10\n" +
+	"\fPRIORITY_LOW\x10\x02*n\n" +
 	"\aVerdict\x12\x17\n" +
 	"\x13VERDICT_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fVERDICT_DONE\x10\x01\x12\x11\n" +
 	"\rVERDICT_RETRY\x10\x02\x12\x13\n" +
 	"\x0fVERDICT_RELEASE\x10\x03\x12\x10\n" +
-	"\fVERDICT_DEAD\x10\x04*d\n" +
+	"\fVERDICT_DEAD\x10\x04*G\n" +
+	"\x06Ending\x12\x14\n" +
+	"\x10ENDING_SUCCEEDED\x10\x00\x12\x11\n" +
+	"\rENDING_FAILED\x10\x01\x12\x14\n" +
+	"\x10ENDING_CANCELLED\x10\x02*d\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vSTATE_READY\x10\x01\x12\x11\n" +
@@ -3903,98 +4600,116 @@ func file_events_eventspb_model_proto_rawDescGZIP() []byte {
 	return file_events_eventspb_model_proto_rawDescData
 }
 
-var file_events_eventspb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_events_eventspb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_events_eventspb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
+var file_events_eventspb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
 var file_events_eventspb_model_proto_goTypes = []any{
-	(Verdict)(0),        // 0: covey.events.v1.Verdict
-	(State)(0),          // 1: covey.events.v1.State
-	(Hold_Reason)(0),    // 2: covey.events.v1.Hold.Reason
-	(*Message)(nil),     // 3: covey.events.v1.Message
-	(*ObjectName)(nil),  // 4: covey.events.v1.ObjectName
-	(*KafkaRecord)(nil), // 5: covey.events.v1.KafkaRecord
-	(*KafkaHeader)(nil), // 6: covey.events.v1.KafkaHeader
-	(*Append)(nil),      // 7: covey.events.v1.Append
-	(*Receipt)(nil),     // 8: covey.events.v1.Receipt
-	(*Lease)(nil),       // 9: covey.events.v1.Lease
-	(*Settle)(nil),      // 10: covey.events.v1.Settle
-	(*Delivery)(nil),    // 11: covey.events.v1.Delivery
-	(*Batch)(nil),       // 12: covey.events.v1.Batch
-	(*Record)(nil),      // 13: covey.events.v1.Record
-	(*Item)(nil),        // 14: covey.events.v1.Item
-	(*Condition)(nil),   // 15: covey.events.v1.Condition
-	(*Put)(nil),         // 16: covey.events.v1.Put
-	(*Timer)(nil),       // 17: covey.events.v1.Timer
-	(*Delete)(nil),      // 18: covey.events.v1.Delete
-	(*Change)(nil),      // 19: covey.events.v1.Change
-	(*Subscribe)(nil),   // 20: covey.events.v1.Subscribe
-	(*Unsubscribe)(nil), // 21: covey.events.v1.Unsubscribe
-	(*Purge)(nil),       // 22: covey.events.v1.Purge
-	(*Redrive)(nil),     // 23: covey.events.v1.Redrive
-	(*Span)(nil),        // 24: covey.events.v1.Span
-	(*Feed)(nil),        // 25: covey.events.v1.Feed
-	(*Trim)(nil),        // 26: covey.events.v1.Trim
-	(*Drop)(nil),        // 27: covey.events.v1.Drop
-	(*Forget)(nil),      // 28: covey.events.v1.Forget
-	(*Referrer)(nil),    // 29: covey.events.v1.Referrer
-	(*Txn)(nil),         // 30: covey.events.v1.Txn
-	(*Bounds)(nil),      // 31: covey.events.v1.Bounds
-	(*Outcome)(nil),     // 32: covey.events.v1.Outcome
-	(*Unblocked)(nil),   // 33: covey.events.v1.Unblocked
-	(*QueueInfo)(nil),   // 34: covey.events.v1.QueueInfo
-	(*Hold)(nil),        // 35: covey.events.v1.Hold
-	(*Failing)(nil),     // 36: covey.events.v1.Failing
-	(*StreamInfo)(nil),  // 37: covey.events.v1.StreamInfo
-	(*Cursor)(nil),      // 38: covey.events.v1.Cursor
-	(*Stored)(nil),      // 39: covey.events.v1.Stored
-	nil,                 // 40: covey.events.v1.Message.AttributesEntry
-	nil,                 // 41: covey.events.v1.Txn.CauseEntry
-	(*Piece)(nil),       // 42: covey.events.v1.Piece
+	(Priority)(0),       // 0: covey.events.v1.Priority
+	(Verdict)(0),        // 1: covey.events.v1.Verdict
+	(Ending)(0),         // 2: covey.events.v1.Ending
+	(State)(0),          // 3: covey.events.v1.State
+	(Hold_Reason)(0),    // 4: covey.events.v1.Hold.Reason
+	(*Message)(nil),     // 5: covey.events.v1.Message
+	(*ObjectName)(nil),  // 6: covey.events.v1.ObjectName
+	(*KafkaRecord)(nil), // 7: covey.events.v1.KafkaRecord
+	(*KafkaHeader)(nil), // 8: covey.events.v1.KafkaHeader
+	(*Append)(nil),      // 9: covey.events.v1.Append
+	(*Replace)(nil),     // 10: covey.events.v1.Replace
+	(*Receipt)(nil),     // 11: covey.events.v1.Receipt
+	(*Lease)(nil),       // 12: covey.events.v1.Lease
+	(*Settle)(nil),      // 13: covey.events.v1.Settle
+	(*Delivery)(nil),    // 14: covey.events.v1.Delivery
+	(*Batch)(nil),       // 15: covey.events.v1.Batch
+	(*Record)(nil),      // 16: covey.events.v1.Record
+	(*Item)(nil),        // 17: covey.events.v1.Item
+	(*Removed)(nil),     // 18: covey.events.v1.Removed
+	(*Condition)(nil),   // 19: covey.events.v1.Condition
+	(*Put)(nil),         // 20: covey.events.v1.Put
+	(*Timer)(nil),       // 21: covey.events.v1.Timer
+	(*Delete)(nil),      // 22: covey.events.v1.Delete
+	(*Change)(nil),      // 23: covey.events.v1.Change
+	(*Subscribe)(nil),   // 24: covey.events.v1.Subscribe
+	(*Unsubscribe)(nil), // 25: covey.events.v1.Unsubscribe
+	(*Purge)(nil),       // 26: covey.events.v1.Purge
+	(*Redrive)(nil),     // 27: covey.events.v1.Redrive
+	(*Span)(nil),        // 28: covey.events.v1.Span
+	(*Feed)(nil),        // 29: covey.events.v1.Feed
+	(*Trim)(nil),        // 30: covey.events.v1.Trim
+	(*Drop)(nil),        // 31: covey.events.v1.Drop
+	(*Forget)(nil),      // 32: covey.events.v1.Forget
+	(*Referrer)(nil),    // 33: covey.events.v1.Referrer
+	(*Txn)(nil),         // 34: covey.events.v1.Txn
+	(*Bounds)(nil),      // 35: covey.events.v1.Bounds
+	(*Outcome)(nil),     // 36: covey.events.v1.Outcome
+	(*Arrival)(nil),     // 37: covey.events.v1.Arrival
+	(*Replaced)(nil),    // 38: covey.events.v1.Replaced
+	(*GroupInfo)(nil),   // 39: covey.events.v1.GroupInfo
+	(*Unblocked)(nil),   // 40: covey.events.v1.Unblocked
+	(*QueueInfo)(nil),   // 41: covey.events.v1.QueueInfo
+	(*Hold)(nil),        // 42: covey.events.v1.Hold
+	(*Failing)(nil),     // 43: covey.events.v1.Failing
+	(*StreamInfo)(nil),  // 44: covey.events.v1.StreamInfo
+	(*Cursor)(nil),      // 45: covey.events.v1.Cursor
+	(*Stored)(nil),      // 46: covey.events.v1.Stored
+	nil,                 // 47: covey.events.v1.Message.AttributesEntry
+	nil,                 // 48: covey.events.v1.Txn.CauseEntry
+	(*Piece)(nil),       // 49: covey.events.v1.Piece
 }
 var file_events_eventspb_model_proto_depIdxs = []int32{
-	40, // 0: covey.events.v1.Message.attributes:type_name -> covey.events.v1.Message.AttributesEntry
-	5,  // 1: covey.events.v1.Message.kafka:type_name -> covey.events.v1.KafkaRecord
-	42, // 2: covey.events.v1.Message.pieces:type_name -> covey.events.v1.Piece
-	4,  // 3: covey.events.v1.Message.input:type_name -> covey.events.v1.ObjectName
-	4,  // 4: covey.events.v1.Message.output:type_name -> covey.events.v1.ObjectName
-	6,  // 5: covey.events.v1.KafkaRecord.headers:type_name -> covey.events.v1.KafkaHeader
-	9,  // 6: covey.events.v1.Settle.lease:type_name -> covey.events.v1.Lease
-	0,  // 7: covey.events.v1.Settle.verdict:type_name -> covey.events.v1.Verdict
-	9,  // 8: covey.events.v1.Delivery.lease:type_name -> covey.events.v1.Lease
-	3,  // 9: covey.events.v1.Delivery.message:type_name -> covey.events.v1.Message
-	11, // 10: covey.events.v1.Batch.deliveries:type_name -> covey.events.v1.Delivery
-	3,  // 11: covey.events.v1.Record.message:type_name -> covey.events.v1.Message
-	17, // 12: covey.events.v1.Put.timer:type_name -> covey.events.v1.Timer
-	14, // 13: covey.events.v1.Change.old:type_name -> covey.events.v1.Item
-	14, // 14: covey.events.v1.Change.new:type_name -> covey.events.v1.Item
-	24, // 15: covey.events.v1.Redrive.span:type_name -> covey.events.v1.Span
-	15, // 16: covey.events.v1.Txn.conditions:type_name -> covey.events.v1.Condition
-	10, // 17: covey.events.v1.Txn.settles:type_name -> covey.events.v1.Settle
-	16, // 18: covey.events.v1.Txn.puts:type_name -> covey.events.v1.Put
-	18, // 19: covey.events.v1.Txn.deletes:type_name -> covey.events.v1.Delete
-	7,  // 20: covey.events.v1.Txn.appends:type_name -> covey.events.v1.Append
-	20, // 21: covey.events.v1.Txn.subscribes:type_name -> covey.events.v1.Subscribe
-	21, // 22: covey.events.v1.Txn.unsubscribes:type_name -> covey.events.v1.Unsubscribe
-	22, // 23: covey.events.v1.Txn.purges:type_name -> covey.events.v1.Purge
-	23, // 24: covey.events.v1.Txn.redrives:type_name -> covey.events.v1.Redrive
-	27, // 25: covey.events.v1.Txn.drops:type_name -> covey.events.v1.Drop
-	28, // 26: covey.events.v1.Txn.forgets:type_name -> covey.events.v1.Forget
-	25, // 27: covey.events.v1.Txn.feeds:type_name -> covey.events.v1.Feed
-	26, // 28: covey.events.v1.Txn.trims:type_name -> covey.events.v1.Trim
-	41, // 29: covey.events.v1.Txn.cause:type_name -> covey.events.v1.Txn.CauseEntry
-	31, // 30: covey.events.v1.Txn.bounds:type_name -> covey.events.v1.Bounds
-	8,  // 31: covey.events.v1.Outcome.receipts:type_name -> covey.events.v1.Receipt
-	33, // 32: covey.events.v1.Outcome.unblocked:type_name -> covey.events.v1.Unblocked
-	35, // 33: covey.events.v1.QueueInfo.hold:type_name -> covey.events.v1.Hold
-	36, // 34: covey.events.v1.QueueInfo.failing:type_name -> covey.events.v1.Failing
-	2,  // 35: covey.events.v1.Hold.reason:type_name -> covey.events.v1.Hold.Reason
-	38, // 36: covey.events.v1.StreamInfo.cursors:type_name -> covey.events.v1.Cursor
-	1,  // 37: covey.events.v1.Stored.state:type_name -> covey.events.v1.State
-	3,  // 38: covey.events.v1.Stored.message:type_name -> covey.events.v1.Message
-	39, // [39:39] is the sub-list for method output_type
-	39, // [39:39] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	47, // 0: covey.events.v1.Message.attributes:type_name -> covey.events.v1.Message.AttributesEntry
+	0,  // 1: covey.events.v1.Message.priority:type_name -> covey.events.v1.Priority
+	7,  // 2: covey.events.v1.Message.kafka:type_name -> covey.events.v1.KafkaRecord
+	49, // 3: covey.events.v1.Message.pieces:type_name -> covey.events.v1.Piece
+	6,  // 4: covey.events.v1.Message.input:type_name -> covey.events.v1.ObjectName
+	6,  // 5: covey.events.v1.Message.output:type_name -> covey.events.v1.ObjectName
+	8,  // 6: covey.events.v1.KafkaRecord.headers:type_name -> covey.events.v1.KafkaHeader
+	10, // 7: covey.events.v1.Append.replace:type_name -> covey.events.v1.Replace
+	20, // 8: covey.events.v1.Replace.result:type_name -> covey.events.v1.Put
+	12, // 9: covey.events.v1.Settle.lease:type_name -> covey.events.v1.Lease
+	1,  // 10: covey.events.v1.Settle.verdict:type_name -> covey.events.v1.Verdict
+	2,  // 11: covey.events.v1.Settle.ending:type_name -> covey.events.v1.Ending
+	12, // 12: covey.events.v1.Delivery.lease:type_name -> covey.events.v1.Lease
+	5,  // 13: covey.events.v1.Delivery.message:type_name -> covey.events.v1.Message
+	14, // 14: covey.events.v1.Batch.deliveries:type_name -> covey.events.v1.Delivery
+	5,  // 15: covey.events.v1.Record.message:type_name -> covey.events.v1.Message
+	18, // 16: covey.events.v1.Item.removed:type_name -> covey.events.v1.Removed
+	0,  // 17: covey.events.v1.Removed.priority:type_name -> covey.events.v1.Priority
+	21, // 18: covey.events.v1.Put.timer:type_name -> covey.events.v1.Timer
+	17, // 19: covey.events.v1.Change.old:type_name -> covey.events.v1.Item
+	17, // 20: covey.events.v1.Change.new:type_name -> covey.events.v1.Item
+	20, // 21: covey.events.v1.Purge.result:type_name -> covey.events.v1.Put
+	28, // 22: covey.events.v1.Redrive.span:type_name -> covey.events.v1.Span
+	19, // 23: covey.events.v1.Txn.conditions:type_name -> covey.events.v1.Condition
+	13, // 24: covey.events.v1.Txn.settles:type_name -> covey.events.v1.Settle
+	20, // 25: covey.events.v1.Txn.puts:type_name -> covey.events.v1.Put
+	22, // 26: covey.events.v1.Txn.deletes:type_name -> covey.events.v1.Delete
+	9,  // 27: covey.events.v1.Txn.appends:type_name -> covey.events.v1.Append
+	24, // 28: covey.events.v1.Txn.subscribes:type_name -> covey.events.v1.Subscribe
+	25, // 29: covey.events.v1.Txn.unsubscribes:type_name -> covey.events.v1.Unsubscribe
+	26, // 30: covey.events.v1.Txn.purges:type_name -> covey.events.v1.Purge
+	27, // 31: covey.events.v1.Txn.redrives:type_name -> covey.events.v1.Redrive
+	31, // 32: covey.events.v1.Txn.drops:type_name -> covey.events.v1.Drop
+	32, // 33: covey.events.v1.Txn.forgets:type_name -> covey.events.v1.Forget
+	29, // 34: covey.events.v1.Txn.feeds:type_name -> covey.events.v1.Feed
+	30, // 35: covey.events.v1.Txn.trims:type_name -> covey.events.v1.Trim
+	48, // 36: covey.events.v1.Txn.cause:type_name -> covey.events.v1.Txn.CauseEntry
+	35, // 37: covey.events.v1.Txn.bounds:type_name -> covey.events.v1.Bounds
+	11, // 38: covey.events.v1.Outcome.receipts:type_name -> covey.events.v1.Receipt
+	40, // 39: covey.events.v1.Outcome.unblocked:type_name -> covey.events.v1.Unblocked
+	37, // 40: covey.events.v1.Outcome.arrivals:type_name -> covey.events.v1.Arrival
+	38, // 41: covey.events.v1.Outcome.replaced:type_name -> covey.events.v1.Replaced
+	0,  // 42: covey.events.v1.Arrival.priority:type_name -> covey.events.v1.Priority
+	42, // 43: covey.events.v1.QueueInfo.hold:type_name -> covey.events.v1.Hold
+	43, // 44: covey.events.v1.QueueInfo.failing:type_name -> covey.events.v1.Failing
+	4,  // 45: covey.events.v1.Hold.reason:type_name -> covey.events.v1.Hold.Reason
+	45, // 46: covey.events.v1.StreamInfo.cursors:type_name -> covey.events.v1.Cursor
+	3,  // 47: covey.events.v1.Stored.state:type_name -> covey.events.v1.State
+	5,  // 48: covey.events.v1.Stored.message:type_name -> covey.events.v1.Message
+	0,  // 49: covey.events.v1.Stored.priority:type_name -> covey.events.v1.Priority
+	50, // [50:50] is the sub-list for method output_type
+	50, // [50:50] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_events_eventspb_model_proto_init() }
@@ -4003,14 +4718,14 @@ func file_events_eventspb_model_proto_init() {
 		return
 	}
 	file_events_eventspb_object_proto_init()
-	file_events_eventspb_model_proto_msgTypes[12].OneofWrappers = []any{
+	file_events_eventspb_model_proto_msgTypes[14].OneofWrappers = []any{
 		(*Condition_Revision)(nil),
 		(*Condition_Below)(nil),
 		(*Condition_Exists)(nil),
 		(*Condition_Newest)(nil),
 		(*Condition_Fewer)(nil),
 	}
-	file_events_eventspb_model_proto_msgTypes[17].OneofWrappers = []any{
+	file_events_eventspb_model_proto_msgTypes[19].OneofWrappers = []any{
 		(*Subscribe_Now)(nil),
 		(*Subscribe_Position)(nil),
 		(*Subscribe_TimeUnixMs)(nil),
@@ -4020,8 +4735,8 @@ func file_events_eventspb_model_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_events_eventspb_model_proto_rawDesc), len(file_events_eventspb_model_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   39,
+			NumEnums:      5,
+			NumMessages:   44,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

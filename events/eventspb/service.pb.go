@@ -1090,7 +1090,9 @@ type RangeRequest struct {
 	// Takes each value for a key in the keyspace, and returns that item's value in its place.
 	Follow bool `protobuf:"varint,9,opt,name=follow,proto3" json:"follow,omitempty"`
 	// The key of an item whose revision the response reports.
-	Witness       string `protobuf:"bytes,10,opt,name=witness,proto3" json:"witness,omitempty"`
+	Witness string `protobuf:"bytes,10,opt,name=witness,proto3" json:"witness,omitempty"`
+	// Only the items that were put with this group. Of the other fields, only after and max apply then.
+	Group         string `protobuf:"bytes,11,opt,name=group,proto3" json:"group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1191,6 +1193,13 @@ func (x *RangeRequest) GetFollow() bool {
 func (x *RangeRequest) GetWitness() string {
 	if x != nil {
 		return x.Witness
+	}
+	return ""
+}
+
+func (x *RangeRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
 	}
 	return ""
 }
@@ -1480,7 +1489,17 @@ type BrowseRequest struct {
 	// Finds one message by its id instead.
 	Id string `protobuf:"bytes,5,opt,name=id,proto3" json:"id,omitempty"`
 	// Restricts a search by ID to queues with this name prefix.
-	Prefix        string `protobuf:"bytes,6,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	Prefix string `protobuf:"bytes,6,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	// Lists only the messages of this group.
+	Group string `protobuf:"bytes,7,opt,name=group,proto3" json:"group,omitempty"`
+	// Lists only the leased messages.
+	Leased bool `protobuf:"varint,8,opt,name=leased,proto3" json:"leased,omitempty"`
+	// Omits the payloads and the attributes.
+	Brief bool `protobuf:"varint,9,opt,name=brief,proto3" json:"brief,omitempty"`
+	// Like id, for several. The response is brief, and omits those that are not found.
+	Ids []string `protobuf:"bytes,10,rep,name=ids,proto3" json:"ids,omitempty"`
+	// With id: how long to wait for the message to be done, dead or removed, at most events.MaxWait.
+	WaitMs        int64 `protobuf:"varint,20,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1555,6 +1574,41 @@ func (x *BrowseRequest) GetPrefix() string {
 		return x.Prefix
 	}
 	return ""
+}
+
+func (x *BrowseRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *BrowseRequest) GetLeased() bool {
+	if x != nil {
+		return x.Leased
+	}
+	return false
+}
+
+func (x *BrowseRequest) GetBrief() bool {
+	if x != nil {
+		return x.Brief
+	}
+	return false
+}
+
+func (x *BrowseRequest) GetIds() []string {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
+func (x *BrowseRequest) GetWaitMs() int64 {
+	if x != nil {
+		return x.WaitMs
+	}
+	return 0
 }
 
 type BrowseResponse struct {
@@ -1707,6 +1761,111 @@ func (x *CancelResponse) GetMessage() *Stored {
 	return nil
 }
 
+type CountGroupRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	App   string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
+	Group string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	// How long to wait until none of its messages waits or runs, at most events.MaxWait.
+	WaitMs        int64 `protobuf:"varint,3,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CountGroupRequest) Reset() {
+	*x = CountGroupRequest{}
+	mi := &file_events_eventspb_service_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CountGroupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CountGroupRequest) ProtoMessage() {}
+
+func (x *CountGroupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_service_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CountGroupRequest.ProtoReflect.Descriptor instead.
+func (*CountGroupRequest) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *CountGroupRequest) GetApp() string {
+	if x != nil {
+		return x.App
+	}
+	return ""
+}
+
+func (x *CountGroupRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *CountGroupRequest) GetWaitMs() int64 {
+	if x != nil {
+		return x.WaitMs
+	}
+	return 0
+}
+
+type CountGroupResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         *GroupInfo             `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CountGroupResponse) Reset() {
+	*x = CountGroupResponse{}
+	mi := &file_events_eventspb_service_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CountGroupResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CountGroupResponse) ProtoMessage() {}
+
+func (x *CountGroupResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_service_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CountGroupResponse.ProtoReflect.Descriptor instead.
+func (*CountGroupResponse) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *CountGroupResponse) GetGroup() *GroupInfo {
+	if x != nil {
+		return x.Group
+	}
+	return nil
+}
+
 type HoldingRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The new leader's Raft term.
@@ -1717,7 +1876,7 @@ type HoldingRequest struct {
 
 func (x *HoldingRequest) Reset() {
 	*x = HoldingRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[24]
+	mi := &file_events_eventspb_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1729,7 +1888,7 @@ func (x *HoldingRequest) String() string {
 func (*HoldingRequest) ProtoMessage() {}
 
 func (x *HoldingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[24]
+	mi := &file_events_eventspb_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1742,7 +1901,7 @@ func (x *HoldingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldingRequest.ProtoReflect.Descriptor instead.
 func (*HoldingRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{24}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *HoldingRequest) GetTerm() uint64 {
@@ -1763,7 +1922,7 @@ type HoldingResponse struct {
 
 func (x *HoldingResponse) Reset() {
 	*x = HoldingResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[25]
+	mi := &file_events_eventspb_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1775,7 +1934,7 @@ func (x *HoldingResponse) String() string {
 func (*HoldingResponse) ProtoMessage() {}
 
 func (x *HoldingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[25]
+	mi := &file_events_eventspb_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1788,7 +1947,7 @@ func (x *HoldingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldingResponse.ProtoReflect.Descriptor instead.
 func (*HoldingResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{25}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *HoldingResponse) GetHeld() []*Held {
@@ -1817,7 +1976,7 @@ type Held struct {
 
 func (x *Held) Reset() {
 	*x = Held{}
-	mi := &file_events_eventspb_service_proto_msgTypes[26]
+	mi := &file_events_eventspb_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1829,7 +1988,7 @@ func (x *Held) String() string {
 func (*Held) ProtoMessage() {}
 
 func (x *Held) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[26]
+	mi := &file_events_eventspb_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1842,7 +2001,7 @@ func (x *Held) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Held.ProtoReflect.Descriptor instead.
 func (*Held) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{26}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Held) GetLease() *Lease {
@@ -1869,7 +2028,7 @@ type BlobsRequest struct {
 
 func (x *BlobsRequest) Reset() {
 	*x = BlobsRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[27]
+	mi := &file_events_eventspb_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1881,7 +2040,7 @@ func (x *BlobsRequest) String() string {
 func (*BlobsRequest) ProtoMessage() {}
 
 func (x *BlobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[27]
+	mi := &file_events_eventspb_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1894,7 +2053,7 @@ func (x *BlobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobsRequest.ProtoReflect.Descriptor instead.
 func (*BlobsRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{27}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *BlobsRequest) GetAfter() string {
@@ -1916,7 +2075,7 @@ type BlobsResponse struct {
 
 func (x *BlobsResponse) Reset() {
 	*x = BlobsResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[28]
+	mi := &file_events_eventspb_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1928,7 +2087,7 @@ func (x *BlobsResponse) String() string {
 func (*BlobsResponse) ProtoMessage() {}
 
 func (x *BlobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[28]
+	mi := &file_events_eventspb_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1941,7 +2100,7 @@ func (x *BlobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobsResponse.ProtoReflect.Descriptor instead.
 func (*BlobsResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{28}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *BlobsResponse) GetDigests() []string {
@@ -1970,7 +2129,7 @@ type ReferrersRequest struct {
 
 func (x *ReferrersRequest) Reset() {
 	*x = ReferrersRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[29]
+	mi := &file_events_eventspb_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1982,7 +2141,7 @@ func (x *ReferrersRequest) String() string {
 func (*ReferrersRequest) ProtoMessage() {}
 
 func (x *ReferrersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[29]
+	mi := &file_events_eventspb_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1995,7 +2154,7 @@ func (x *ReferrersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReferrersRequest.ProtoReflect.Descriptor instead.
 func (*ReferrersRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{29}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ReferrersRequest) GetBlobs() []string {
@@ -2023,7 +2182,7 @@ type ReferrersResponse struct {
 
 func (x *ReferrersResponse) Reset() {
 	*x = ReferrersResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[30]
+	mi := &file_events_eventspb_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2035,7 +2194,7 @@ func (x *ReferrersResponse) String() string {
 func (*ReferrersResponse) ProtoMessage() {}
 
 func (x *ReferrersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[30]
+	mi := &file_events_eventspb_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2048,7 +2207,7 @@ func (x *ReferrersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReferrersResponse.ProtoReflect.Descriptor instead.
 func (*ReferrersResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{30}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ReferrersResponse) GetReferrers() []*Referrer {
@@ -2073,7 +2232,7 @@ type CopyRequest struct {
 
 func (x *CopyRequest) Reset() {
 	*x = CopyRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[31]
+	mi := &file_events_eventspb_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2085,7 +2244,7 @@ func (x *CopyRequest) String() string {
 func (*CopyRequest) ProtoMessage() {}
 
 func (x *CopyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[31]
+	mi := &file_events_eventspb_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2098,7 +2257,7 @@ func (x *CopyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyRequest.ProtoReflect.Descriptor instead.
 func (*CopyRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{31}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{33}
 }
 
 type CopyResponse struct {
@@ -2110,7 +2269,7 @@ type CopyResponse struct {
 
 func (x *CopyResponse) Reset() {
 	*x = CopyResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[32]
+	mi := &file_events_eventspb_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2122,7 +2281,7 @@ func (x *CopyResponse) String() string {
 func (*CopyResponse) ProtoMessage() {}
 
 func (x *CopyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[32]
+	mi := &file_events_eventspb_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2135,7 +2294,7 @@ func (x *CopyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyResponse.ProtoReflect.Descriptor instead.
 func (*CopyResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{32}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CopyResponse) GetData() []byte {
@@ -2224,7 +2383,7 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\vGetResponse\x12)\n" +
 	"\x04item\x18\x01 \x01(\v2\x15.covey.events.v1.ItemR\x04item\x12+\n" +
 	"\x05items\x18\x02 \x03(\v2\x15.covey.events.v1.ItemR\x05items\x12\x19\n" +
-	"\bhas_turn\x18\x03 \x01(\bR\ahasTurn\"\x87\x02\n" +
+	"\bhas_turn\x18\x03 \x01(\bR\ahasTurn\"\x9d\x02\n" +
 	"\fRangeRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x14\n" +
@@ -2236,7 +2395,8 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\x05until\x18\b \x01(\tR\x05until\x12\x16\n" +
 	"\x06follow\x18\t \x01(\bR\x06follow\x12\x18\n" +
 	"\awitness\x18\n" +
-	" \x01(\tR\awitness\"\xb2\x01\n" +
+	" \x01(\tR\awitness\x12\x14\n" +
+	"\x05group\x18\v \x01(\tR\x05group\"\xb2\x01\n" +
 	"\rRangeResponse\x12+\n" +
 	"\x05items\x18\x01 \x03(\v2\x15.covey.events.v1.ItemR\x05items\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x14\n" +
@@ -2260,14 +2420,20 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\n" +
 	"SizesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x89\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xf8\x01\n" +
 	"\rBrowseRequest\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04dead\x18\x02 \x01(\bR\x04dead\x12\x14\n" +
 	"\x05after\x18\x03 \x01(\x04R\x05after\x12\x10\n" +
 	"\x03max\x18\x04 \x01(\x05R\x03max\x12\x0e\n" +
 	"\x02id\x18\x05 \x01(\tR\x02id\x12\x16\n" +
-	"\x06prefix\x18\x06 \x01(\tR\x06prefix\"Y\n" +
+	"\x06prefix\x18\x06 \x01(\tR\x06prefix\x12\x14\n" +
+	"\x05group\x18\a \x01(\tR\x05group\x12\x16\n" +
+	"\x06leased\x18\b \x01(\bR\x06leased\x12\x14\n" +
+	"\x05brief\x18\t \x01(\bR\x05brief\x12\x10\n" +
+	"\x03ids\x18\n" +
+	" \x03(\tR\x03ids\x12\x17\n" +
+	"\await_ms\x18\x14 \x01(\x03R\x06waitMs\"Y\n" +
 	"\x0eBrowseResponse\x123\n" +
 	"\bmessages\x18\x01 \x03(\v2\x17.covey.events.v1.StoredR\bmessages\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\"7\n" +
@@ -2275,7 +2441,13 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\"C\n" +
 	"\x0eCancelResponse\x121\n" +
-	"\amessage\x18\x01 \x01(\v2\x17.covey.events.v1.StoredR\amessage\"$\n" +
+	"\amessage\x18\x01 \x01(\v2\x17.covey.events.v1.StoredR\amessage\"T\n" +
+	"\x11CountGroupRequest\x12\x10\n" +
+	"\x03app\x18\x01 \x01(\tR\x03app\x12\x14\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\x12\x17\n" +
+	"\await_ms\x18\x03 \x01(\x03R\x06waitMs\"F\n" +
+	"\x12CountGroupResponse\x120\n" +
+	"\x05group\x18\x01 \x01(\v2\x1a.covey.events.v1.GroupInfoR\x05group\"$\n" +
 	"\x0eHoldingRequest\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\"]\n" +
 	"\x0fHoldingResponse\x12)\n" +
@@ -2304,7 +2476,7 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\x16REFUSAL_CODE_CONDITION\x10\x01\x12\x16\n" +
 	"\x12REFUSAL_CODE_LEASE\x10\x02\x12\x18\n" +
 	"\x14REFUSAL_CODE_INVALID\x10\x03\x12\x18\n" +
-	"\x14REFUSAL_CODE_DELETED\x10\x042\xce\a\n" +
+	"\x14REFUSAL_CODE_DELETED\x10\x042\xa5\b\n" +
 	"\x06Events\x12I\n" +
 	"\x06Commit\x12\x1e.covey.events.v1.CommitRequest\x1a\x1f.covey.events.v1.CommitResponse\x12F\n" +
 	"\x05Lease\x12\x1d.covey.events.v1.LeaseRequest\x1a\x1e.covey.events.v1.LeaseResponse\x12F\n" +
@@ -2315,7 +2487,9 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\x05Range\x12\x1d.covey.events.v1.RangeRequest\x1a\x1e.covey.events.v1.RangeResponse\x12L\n" +
 	"\aInspect\x12\x1f.covey.events.v1.InspectRequest\x1a .covey.events.v1.InspectResponse\x12I\n" +
 	"\x06Browse\x12\x1e.covey.events.v1.BrowseRequest\x1a\x1f.covey.events.v1.BrowseResponse\x12I\n" +
-	"\x06Cancel\x12\x1e.covey.events.v1.CancelRequest\x1a\x1f.covey.events.v1.CancelResponse\x12L\n" +
+	"\x06Cancel\x12\x1e.covey.events.v1.CancelRequest\x1a\x1f.covey.events.v1.CancelResponse\x12U\n" +
+	"\n" +
+	"CountGroup\x12\".covey.events.v1.CountGroupRequest\x1a#.covey.events.v1.CountGroupResponse\x12L\n" +
 	"\aHolding\x12\x1f.covey.events.v1.HoldingRequest\x1a .covey.events.v1.HoldingResponse\x12F\n" +
 	"\x05Blobs\x12\x1d.covey.events.v1.BlobsRequest\x1a\x1e.covey.events.v1.BlobsResponse\x12R\n" +
 	"\tReferrers\x12!.covey.events.v1.ReferrersRequest\x1a\".covey.events.v1.ReferrersResponse2O\n" +
@@ -2335,118 +2509,124 @@ func file_events_eventspb_service_proto_rawDescGZIP() []byte {
 }
 
 var file_events_eventspb_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_events_eventspb_service_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_events_eventspb_service_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_events_eventspb_service_proto_goTypes = []any{
-	(RefusalCode)(0),          // 0: covey.events.v1.RefusalCode
-	(*CommitRequest)(nil),     // 1: covey.events.v1.CommitRequest
-	(*CommitResponse)(nil),    // 2: covey.events.v1.CommitResponse
-	(*TxnResult)(nil),         // 3: covey.events.v1.TxnResult
-	(*Refusal)(nil),           // 4: covey.events.v1.Refusal
-	(*LeaseRequest)(nil),      // 5: covey.events.v1.LeaseRequest
-	(*LeaseResponse)(nil),     // 6: covey.events.v1.LeaseResponse
-	(*RenewRequest)(nil),      // 7: covey.events.v1.RenewRequest
-	(*RenewResponse)(nil),     // 8: covey.events.v1.RenewResponse
-	(*ReadRequest)(nil),       // 9: covey.events.v1.ReadRequest
-	(*ReadResponse)(nil),      // 10: covey.events.v1.ReadResponse
-	(*GetRequest)(nil),        // 11: covey.events.v1.GetRequest
-	(*EndTurnRequest)(nil),    // 12: covey.events.v1.EndTurnRequest
-	(*EndTurnResponse)(nil),   // 13: covey.events.v1.EndTurnResponse
-	(*ItemName)(nil),          // 14: covey.events.v1.ItemName
-	(*GetResponse)(nil),       // 15: covey.events.v1.GetResponse
-	(*RangeRequest)(nil),      // 16: covey.events.v1.RangeRequest
-	(*RangeResponse)(nil),     // 17: covey.events.v1.RangeResponse
-	(*InspectRequest)(nil),    // 18: covey.events.v1.InspectRequest
-	(*Upcoming)(nil),          // 19: covey.events.v1.Upcoming
-	(*InspectResponse)(nil),   // 20: covey.events.v1.InspectResponse
-	(*BrowseRequest)(nil),     // 21: covey.events.v1.BrowseRequest
-	(*BrowseResponse)(nil),    // 22: covey.events.v1.BrowseResponse
-	(*CancelRequest)(nil),     // 23: covey.events.v1.CancelRequest
-	(*CancelResponse)(nil),    // 24: covey.events.v1.CancelResponse
-	(*HoldingRequest)(nil),    // 25: covey.events.v1.HoldingRequest
-	(*HoldingResponse)(nil),   // 26: covey.events.v1.HoldingResponse
-	(*Held)(nil),              // 27: covey.events.v1.Held
-	(*BlobsRequest)(nil),      // 28: covey.events.v1.BlobsRequest
-	(*BlobsResponse)(nil),     // 29: covey.events.v1.BlobsResponse
-	(*ReferrersRequest)(nil),  // 30: covey.events.v1.ReferrersRequest
-	(*ReferrersResponse)(nil), // 31: covey.events.v1.ReferrersResponse
-	(*CopyRequest)(nil),       // 32: covey.events.v1.CopyRequest
-	(*CopyResponse)(nil),      // 33: covey.events.v1.CopyResponse
-	nil,                       // 34: covey.events.v1.LeaseRequest.HoldEntry
-	nil,                       // 35: covey.events.v1.LeaseRequest.AheadEntry
-	nil,                       // 36: covey.events.v1.InspectResponse.SizesEntry
-	(*Txn)(nil),               // 37: covey.events.v1.Txn
-	(*Outcome)(nil),           // 38: covey.events.v1.Outcome
-	(*Item)(nil),              // 39: covey.events.v1.Item
-	(*Lease)(nil),             // 40: covey.events.v1.Lease
-	(*Batch)(nil),             // 41: covey.events.v1.Batch
-	(*Record)(nil),            // 42: covey.events.v1.Record
-	(*QueueInfo)(nil),         // 43: covey.events.v1.QueueInfo
-	(*StreamInfo)(nil),        // 44: covey.events.v1.StreamInfo
-	(*Stored)(nil),            // 45: covey.events.v1.Stored
-	(*Referrer)(nil),          // 46: covey.events.v1.Referrer
+	(RefusalCode)(0),           // 0: covey.events.v1.RefusalCode
+	(*CommitRequest)(nil),      // 1: covey.events.v1.CommitRequest
+	(*CommitResponse)(nil),     // 2: covey.events.v1.CommitResponse
+	(*TxnResult)(nil),          // 3: covey.events.v1.TxnResult
+	(*Refusal)(nil),            // 4: covey.events.v1.Refusal
+	(*LeaseRequest)(nil),       // 5: covey.events.v1.LeaseRequest
+	(*LeaseResponse)(nil),      // 6: covey.events.v1.LeaseResponse
+	(*RenewRequest)(nil),       // 7: covey.events.v1.RenewRequest
+	(*RenewResponse)(nil),      // 8: covey.events.v1.RenewResponse
+	(*ReadRequest)(nil),        // 9: covey.events.v1.ReadRequest
+	(*ReadResponse)(nil),       // 10: covey.events.v1.ReadResponse
+	(*GetRequest)(nil),         // 11: covey.events.v1.GetRequest
+	(*EndTurnRequest)(nil),     // 12: covey.events.v1.EndTurnRequest
+	(*EndTurnResponse)(nil),    // 13: covey.events.v1.EndTurnResponse
+	(*ItemName)(nil),           // 14: covey.events.v1.ItemName
+	(*GetResponse)(nil),        // 15: covey.events.v1.GetResponse
+	(*RangeRequest)(nil),       // 16: covey.events.v1.RangeRequest
+	(*RangeResponse)(nil),      // 17: covey.events.v1.RangeResponse
+	(*InspectRequest)(nil),     // 18: covey.events.v1.InspectRequest
+	(*Upcoming)(nil),           // 19: covey.events.v1.Upcoming
+	(*InspectResponse)(nil),    // 20: covey.events.v1.InspectResponse
+	(*BrowseRequest)(nil),      // 21: covey.events.v1.BrowseRequest
+	(*BrowseResponse)(nil),     // 22: covey.events.v1.BrowseResponse
+	(*CancelRequest)(nil),      // 23: covey.events.v1.CancelRequest
+	(*CancelResponse)(nil),     // 24: covey.events.v1.CancelResponse
+	(*CountGroupRequest)(nil),  // 25: covey.events.v1.CountGroupRequest
+	(*CountGroupResponse)(nil), // 26: covey.events.v1.CountGroupResponse
+	(*HoldingRequest)(nil),     // 27: covey.events.v1.HoldingRequest
+	(*HoldingResponse)(nil),    // 28: covey.events.v1.HoldingResponse
+	(*Held)(nil),               // 29: covey.events.v1.Held
+	(*BlobsRequest)(nil),       // 30: covey.events.v1.BlobsRequest
+	(*BlobsResponse)(nil),      // 31: covey.events.v1.BlobsResponse
+	(*ReferrersRequest)(nil),   // 32: covey.events.v1.ReferrersRequest
+	(*ReferrersResponse)(nil),  // 33: covey.events.v1.ReferrersResponse
+	(*CopyRequest)(nil),        // 34: covey.events.v1.CopyRequest
+	(*CopyResponse)(nil),       // 35: covey.events.v1.CopyResponse
+	nil,                        // 36: covey.events.v1.LeaseRequest.HoldEntry
+	nil,                        // 37: covey.events.v1.LeaseRequest.AheadEntry
+	nil,                        // 38: covey.events.v1.InspectResponse.SizesEntry
+	(*Txn)(nil),                // 39: covey.events.v1.Txn
+	(*Outcome)(nil),            // 40: covey.events.v1.Outcome
+	(*Item)(nil),               // 41: covey.events.v1.Item
+	(*Lease)(nil),              // 42: covey.events.v1.Lease
+	(*Batch)(nil),              // 43: covey.events.v1.Batch
+	(*Record)(nil),             // 44: covey.events.v1.Record
+	(*QueueInfo)(nil),          // 45: covey.events.v1.QueueInfo
+	(*StreamInfo)(nil),         // 46: covey.events.v1.StreamInfo
+	(*Stored)(nil),             // 47: covey.events.v1.Stored
+	(*GroupInfo)(nil),          // 48: covey.events.v1.GroupInfo
+	(*Referrer)(nil),           // 49: covey.events.v1.Referrer
 }
 var file_events_eventspb_service_proto_depIdxs = []int32{
-	37, // 0: covey.events.v1.CommitRequest.txns:type_name -> covey.events.v1.Txn
+	39, // 0: covey.events.v1.CommitRequest.txns:type_name -> covey.events.v1.Txn
 	3,  // 1: covey.events.v1.CommitResponse.results:type_name -> covey.events.v1.TxnResult
-	38, // 2: covey.events.v1.TxnResult.outcome:type_name -> covey.events.v1.Outcome
+	40, // 2: covey.events.v1.TxnResult.outcome:type_name -> covey.events.v1.Outcome
 	4,  // 3: covey.events.v1.TxnResult.refusal:type_name -> covey.events.v1.Refusal
 	0,  // 4: covey.events.v1.Refusal.code:type_name -> covey.events.v1.RefusalCode
-	39, // 5: covey.events.v1.Refusal.item:type_name -> covey.events.v1.Item
-	34, // 6: covey.events.v1.LeaseRequest.hold:type_name -> covey.events.v1.LeaseRequest.HoldEntry
-	35, // 7: covey.events.v1.LeaseRequest.ahead:type_name -> covey.events.v1.LeaseRequest.AheadEntry
-	40, // 8: covey.events.v1.LeaseRequest.offers:type_name -> covey.events.v1.Lease
-	41, // 9: covey.events.v1.LeaseResponse.batches:type_name -> covey.events.v1.Batch
-	40, // 10: covey.events.v1.RenewRequest.leases:type_name -> covey.events.v1.Lease
-	40, // 11: covey.events.v1.RenewRequest.vacated:type_name -> covey.events.v1.Lease
-	40, // 12: covey.events.v1.RenewResponse.lost:type_name -> covey.events.v1.Lease
-	40, // 13: covey.events.v1.RenewResponse.cancelled:type_name -> covey.events.v1.Lease
-	42, // 14: covey.events.v1.ReadResponse.records:type_name -> covey.events.v1.Record
+	41, // 5: covey.events.v1.Refusal.item:type_name -> covey.events.v1.Item
+	36, // 6: covey.events.v1.LeaseRequest.hold:type_name -> covey.events.v1.LeaseRequest.HoldEntry
+	37, // 7: covey.events.v1.LeaseRequest.ahead:type_name -> covey.events.v1.LeaseRequest.AheadEntry
+	42, // 8: covey.events.v1.LeaseRequest.offers:type_name -> covey.events.v1.Lease
+	43, // 9: covey.events.v1.LeaseResponse.batches:type_name -> covey.events.v1.Batch
+	42, // 10: covey.events.v1.RenewRequest.leases:type_name -> covey.events.v1.Lease
+	42, // 11: covey.events.v1.RenewRequest.vacated:type_name -> covey.events.v1.Lease
+	42, // 12: covey.events.v1.RenewResponse.lost:type_name -> covey.events.v1.Lease
+	42, // 13: covey.events.v1.RenewResponse.cancelled:type_name -> covey.events.v1.Lease
+	44, // 14: covey.events.v1.ReadResponse.records:type_name -> covey.events.v1.Record
 	14, // 15: covey.events.v1.GetRequest.names:type_name -> covey.events.v1.ItemName
-	39, // 16: covey.events.v1.GetResponse.item:type_name -> covey.events.v1.Item
-	39, // 17: covey.events.v1.GetResponse.items:type_name -> covey.events.v1.Item
-	39, // 18: covey.events.v1.RangeResponse.items:type_name -> covey.events.v1.Item
+	41, // 16: covey.events.v1.GetResponse.item:type_name -> covey.events.v1.Item
+	41, // 17: covey.events.v1.GetResponse.items:type_name -> covey.events.v1.Item
+	41, // 18: covey.events.v1.RangeResponse.items:type_name -> covey.events.v1.Item
 	19, // 19: covey.events.v1.InspectRequest.upcoming:type_name -> covey.events.v1.Upcoming
-	43, // 20: covey.events.v1.InspectResponse.queues:type_name -> covey.events.v1.QueueInfo
-	44, // 21: covey.events.v1.InspectResponse.streams:type_name -> covey.events.v1.StreamInfo
-	36, // 22: covey.events.v1.InspectResponse.sizes:type_name -> covey.events.v1.InspectResponse.SizesEntry
-	45, // 23: covey.events.v1.BrowseResponse.messages:type_name -> covey.events.v1.Stored
-	45, // 24: covey.events.v1.CancelResponse.message:type_name -> covey.events.v1.Stored
-	27, // 25: covey.events.v1.HoldingResponse.held:type_name -> covey.events.v1.Held
-	40, // 26: covey.events.v1.Held.lease:type_name -> covey.events.v1.Lease
-	46, // 27: covey.events.v1.ReferrersResponse.referrers:type_name -> covey.events.v1.Referrer
-	1,  // 28: covey.events.v1.Events.Commit:input_type -> covey.events.v1.CommitRequest
-	5,  // 29: covey.events.v1.Events.Lease:input_type -> covey.events.v1.LeaseRequest
-	7,  // 30: covey.events.v1.Events.Renew:input_type -> covey.events.v1.RenewRequest
-	9,  // 31: covey.events.v1.Events.Read:input_type -> covey.events.v1.ReadRequest
-	11, // 32: covey.events.v1.Events.Get:input_type -> covey.events.v1.GetRequest
-	12, // 33: covey.events.v1.Events.EndTurn:input_type -> covey.events.v1.EndTurnRequest
-	16, // 34: covey.events.v1.Events.Range:input_type -> covey.events.v1.RangeRequest
-	18, // 35: covey.events.v1.Events.Inspect:input_type -> covey.events.v1.InspectRequest
-	21, // 36: covey.events.v1.Events.Browse:input_type -> covey.events.v1.BrowseRequest
-	23, // 37: covey.events.v1.Events.Cancel:input_type -> covey.events.v1.CancelRequest
-	25, // 38: covey.events.v1.Events.Holding:input_type -> covey.events.v1.HoldingRequest
-	28, // 39: covey.events.v1.Events.Blobs:input_type -> covey.events.v1.BlobsRequest
-	30, // 40: covey.events.v1.Events.Referrers:input_type -> covey.events.v1.ReferrersRequest
-	32, // 41: covey.events.v1.Copies.Copy:input_type -> covey.events.v1.CopyRequest
-	2,  // 42: covey.events.v1.Events.Commit:output_type -> covey.events.v1.CommitResponse
-	6,  // 43: covey.events.v1.Events.Lease:output_type -> covey.events.v1.LeaseResponse
-	8,  // 44: covey.events.v1.Events.Renew:output_type -> covey.events.v1.RenewResponse
-	10, // 45: covey.events.v1.Events.Read:output_type -> covey.events.v1.ReadResponse
-	15, // 46: covey.events.v1.Events.Get:output_type -> covey.events.v1.GetResponse
-	13, // 47: covey.events.v1.Events.EndTurn:output_type -> covey.events.v1.EndTurnResponse
-	17, // 48: covey.events.v1.Events.Range:output_type -> covey.events.v1.RangeResponse
-	20, // 49: covey.events.v1.Events.Inspect:output_type -> covey.events.v1.InspectResponse
-	22, // 50: covey.events.v1.Events.Browse:output_type -> covey.events.v1.BrowseResponse
-	24, // 51: covey.events.v1.Events.Cancel:output_type -> covey.events.v1.CancelResponse
-	26, // 52: covey.events.v1.Events.Holding:output_type -> covey.events.v1.HoldingResponse
-	29, // 53: covey.events.v1.Events.Blobs:output_type -> covey.events.v1.BlobsResponse
-	31, // 54: covey.events.v1.Events.Referrers:output_type -> covey.events.v1.ReferrersResponse
-	33, // 55: covey.events.v1.Copies.Copy:output_type -> covey.events.v1.CopyResponse
-	42, // [42:56] is the sub-list for method output_type
-	28, // [28:42] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	45, // 20: covey.events.v1.InspectResponse.queues:type_name -> covey.events.v1.QueueInfo
+	46, // 21: covey.events.v1.InspectResponse.streams:type_name -> covey.events.v1.StreamInfo
+	38, // 22: covey.events.v1.InspectResponse.sizes:type_name -> covey.events.v1.InspectResponse.SizesEntry
+	47, // 23: covey.events.v1.BrowseResponse.messages:type_name -> covey.events.v1.Stored
+	47, // 24: covey.events.v1.CancelResponse.message:type_name -> covey.events.v1.Stored
+	48, // 25: covey.events.v1.CountGroupResponse.group:type_name -> covey.events.v1.GroupInfo
+	29, // 26: covey.events.v1.HoldingResponse.held:type_name -> covey.events.v1.Held
+	42, // 27: covey.events.v1.Held.lease:type_name -> covey.events.v1.Lease
+	49, // 28: covey.events.v1.ReferrersResponse.referrers:type_name -> covey.events.v1.Referrer
+	1,  // 29: covey.events.v1.Events.Commit:input_type -> covey.events.v1.CommitRequest
+	5,  // 30: covey.events.v1.Events.Lease:input_type -> covey.events.v1.LeaseRequest
+	7,  // 31: covey.events.v1.Events.Renew:input_type -> covey.events.v1.RenewRequest
+	9,  // 32: covey.events.v1.Events.Read:input_type -> covey.events.v1.ReadRequest
+	11, // 33: covey.events.v1.Events.Get:input_type -> covey.events.v1.GetRequest
+	12, // 34: covey.events.v1.Events.EndTurn:input_type -> covey.events.v1.EndTurnRequest
+	16, // 35: covey.events.v1.Events.Range:input_type -> covey.events.v1.RangeRequest
+	18, // 36: covey.events.v1.Events.Inspect:input_type -> covey.events.v1.InspectRequest
+	21, // 37: covey.events.v1.Events.Browse:input_type -> covey.events.v1.BrowseRequest
+	23, // 38: covey.events.v1.Events.Cancel:input_type -> covey.events.v1.CancelRequest
+	25, // 39: covey.events.v1.Events.CountGroup:input_type -> covey.events.v1.CountGroupRequest
+	27, // 40: covey.events.v1.Events.Holding:input_type -> covey.events.v1.HoldingRequest
+	30, // 41: covey.events.v1.Events.Blobs:input_type -> covey.events.v1.BlobsRequest
+	32, // 42: covey.events.v1.Events.Referrers:input_type -> covey.events.v1.ReferrersRequest
+	34, // 43: covey.events.v1.Copies.Copy:input_type -> covey.events.v1.CopyRequest
+	2,  // 44: covey.events.v1.Events.Commit:output_type -> covey.events.v1.CommitResponse
+	6,  // 45: covey.events.v1.Events.Lease:output_type -> covey.events.v1.LeaseResponse
+	8,  // 46: covey.events.v1.Events.Renew:output_type -> covey.events.v1.RenewResponse
+	10, // 47: covey.events.v1.Events.Read:output_type -> covey.events.v1.ReadResponse
+	15, // 48: covey.events.v1.Events.Get:output_type -> covey.events.v1.GetResponse
+	13, // 49: covey.events.v1.Events.EndTurn:output_type -> covey.events.v1.EndTurnResponse
+	17, // 50: covey.events.v1.Events.Range:output_type -> covey.events.v1.RangeResponse
+	20, // 51: covey.events.v1.Events.Inspect:output_type -> covey.events.v1.InspectResponse
+	22, // 52: covey.events.v1.Events.Browse:output_type -> covey.events.v1.BrowseResponse
+	24, // 53: covey.events.v1.Events.Cancel:output_type -> covey.events.v1.CancelResponse
+	26, // 54: covey.events.v1.Events.CountGroup:output_type -> covey.events.v1.CountGroupResponse
+	28, // 55: covey.events.v1.Events.Holding:output_type -> covey.events.v1.HoldingResponse
+	31, // 56: covey.events.v1.Events.Blobs:output_type -> covey.events.v1.BlobsResponse
+	33, // 57: covey.events.v1.Events.Referrers:output_type -> covey.events.v1.ReferrersResponse
+	35, // 58: covey.events.v1.Copies.Copy:output_type -> covey.events.v1.CopyResponse
+	44, // [44:59] is the sub-list for method output_type
+	29, // [29:44] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_events_eventspb_service_proto_init() }
@@ -2465,7 +2645,7 @@ func file_events_eventspb_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_events_eventspb_service_proto_rawDesc), len(file_events_eventspb_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   36,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -22,19 +22,20 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Events_Commit_FullMethodName    = "/covey.events.v1.Events/Commit"
-	Events_Lease_FullMethodName     = "/covey.events.v1.Events/Lease"
-	Events_Renew_FullMethodName     = "/covey.events.v1.Events/Renew"
-	Events_Read_FullMethodName      = "/covey.events.v1.Events/Read"
-	Events_Get_FullMethodName       = "/covey.events.v1.Events/Get"
-	Events_EndTurn_FullMethodName   = "/covey.events.v1.Events/EndTurn"
-	Events_Range_FullMethodName     = "/covey.events.v1.Events/Range"
-	Events_Inspect_FullMethodName   = "/covey.events.v1.Events/Inspect"
-	Events_Browse_FullMethodName    = "/covey.events.v1.Events/Browse"
-	Events_Cancel_FullMethodName    = "/covey.events.v1.Events/Cancel"
-	Events_Holding_FullMethodName   = "/covey.events.v1.Events/Holding"
-	Events_Blobs_FullMethodName     = "/covey.events.v1.Events/Blobs"
-	Events_Referrers_FullMethodName = "/covey.events.v1.Events/Referrers"
+	Events_Commit_FullMethodName     = "/covey.events.v1.Events/Commit"
+	Events_Lease_FullMethodName      = "/covey.events.v1.Events/Lease"
+	Events_Renew_FullMethodName      = "/covey.events.v1.Events/Renew"
+	Events_Read_FullMethodName       = "/covey.events.v1.Events/Read"
+	Events_Get_FullMethodName        = "/covey.events.v1.Events/Get"
+	Events_EndTurn_FullMethodName    = "/covey.events.v1.Events/EndTurn"
+	Events_Range_FullMethodName      = "/covey.events.v1.Events/Range"
+	Events_Inspect_FullMethodName    = "/covey.events.v1.Events/Inspect"
+	Events_Browse_FullMethodName     = "/covey.events.v1.Events/Browse"
+	Events_Cancel_FullMethodName     = "/covey.events.v1.Events/Cancel"
+	Events_CountGroup_FullMethodName = "/covey.events.v1.Events/CountGroup"
+	Events_Holding_FullMethodName    = "/covey.events.v1.Events/Holding"
+	Events_Blobs_FullMethodName      = "/covey.events.v1.Events/Blobs"
+	Events_Referrers_FullMethodName  = "/covey.events.v1.Events/Referrers"
 )
 
 // EventsClient is the client API for Events service.
@@ -59,6 +60,8 @@ type EventsClient interface {
 	Browse(ctx context.Context, in *BrowseRequest, opts ...grpc.CallOption) (*BrowseResponse, error)
 	// Cancel removes a waiting message, or notifies the node that is processing it.
 	Cancel(ctx context.Context, in *CancelRequest, opts ...grpc.CallOption) (*CancelResponse, error)
+	// CountGroup counts the messages of a group.
+	CountGroup(ctx context.Context, in *CountGroupRequest, opts ...grpc.CallOption) (*CountGroupResponse, error)
 	// Holding returns the leases that a node holds. A new leader calls it on every node,
 	// including non-members. From then on the node rejects deliveries from earlier
 	// leaders.
@@ -177,6 +180,16 @@ func (c *eventsClient) Cancel(ctx context.Context, in *CancelRequest, opts ...gr
 	return out, nil
 }
 
+func (c *eventsClient) CountGroup(ctx context.Context, in *CountGroupRequest, opts ...grpc.CallOption) (*CountGroupResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CountGroupResponse)
+	err := c.cc.Invoke(ctx, Events_CountGroup_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *eventsClient) Holding(ctx context.Context, in *HoldingRequest, opts ...grpc.CallOption) (*HoldingResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(HoldingResponse)
@@ -229,6 +242,8 @@ type EventsServer interface {
 	Browse(context.Context, *BrowseRequest) (*BrowseResponse, error)
 	// Cancel removes a waiting message, or notifies the node that is processing it.
 	Cancel(context.Context, *CancelRequest) (*CancelResponse, error)
+	// CountGroup counts the messages of a group.
+	CountGroup(context.Context, *CountGroupRequest) (*CountGroupResponse, error)
 	// Holding returns the leases that a node holds. A new leader calls it on every node,
 	// including non-members. From then on the node rejects deliveries from earlier
 	// leaders.
@@ -276,6 +291,9 @@ func (UnimplementedEventsServer) Browse(context.Context, *BrowseRequest) (*Brows
 }
 func (UnimplementedEventsServer) Cancel(context.Context, *CancelRequest) (*CancelResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Cancel not implemented")
+}
+func (UnimplementedEventsServer) CountGroup(context.Context, *CountGroupRequest) (*CountGroupResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CountGroup not implemented")
 }
 func (UnimplementedEventsServer) Holding(context.Context, *HoldingRequest) (*HoldingResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Holding not implemented")
@@ -487,6 +505,24 @@ func _Events_Cancel_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Events_CountGroup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CountGroupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(EventsServer).CountGroup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Events_CountGroup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(EventsServer).CountGroup(ctx, req.(*CountGroupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Events_Holding_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(HoldingRequest)
 	if err := dec(in); err != nil {
@@ -587,6 +623,10 @@ var Events_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Cancel",
 			Handler:    _Events_Cancel_Handler,
+		},
+		{
+			MethodName: "CountGroup",
+			Handler:    _Events_CountGroup_Handler,
 		},
 		{
 			MethodName: "Holding",

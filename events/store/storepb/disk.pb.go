@@ -77,7 +77,7 @@ func (x Garbage_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Garbage_Kind.Descriptor instead.
 func (Garbage_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{11, 0}
+	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{13, 0}
 }
 
 // State is the store-wide metadata. It is written with every batch of entries.
@@ -195,7 +195,9 @@ type MessageList struct {
 	Count uint64                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
 	Bytes uint64                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// The number of messages that have a delivery time.
-	Timed         uint64 `protobuf:"varint,4,opt,name=timed,proto3" json:"timed,omitempty"`
+	Timed uint64 `protobuf:"varint,4,opt,name=timed,proto3" json:"timed,omitempty"`
+	// The number of messages that have a group or a priority.
+	Marked        uint64 `protobuf:"varint,5,opt,name=marked,proto3" json:"marked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -254,6 +256,13 @@ func (x *MessageList) GetBytes() uint64 {
 func (x *MessageList) GetTimed() uint64 {
 	if x != nil {
 		return x.Timed
+	}
+	return 0
+}
+
+func (x *MessageList) GetMarked() uint64 {
+	if x != nil {
+		return x.Marked
 	}
 	return 0
 }
@@ -553,6 +562,8 @@ type Envelope struct {
 	Blob          string                 `protobuf:"bytes,6,opt,name=blob,proto3" json:"blob,omitempty"`
 	BlobBytes     int64                  `protobuf:"varint,7,opt,name=blob_bytes,json=blobBytes,proto3" json:"blob_bytes,omitempty"`
 	Barrier       bool                   `protobuf:"varint,9,opt,name=barrier,proto3" json:"barrier,omitempty"`
+	Group         string                 `protobuf:"bytes,10,opt,name=group,proto3" json:"group,omitempty"`
+	Priority      eventspb.Priority      `protobuf:"varint,11,opt,name=priority,proto3,enum=covey.events.v1.Priority" json:"priority,omitempty"`
 	Pieces        []*eventspb.Piece      `protobuf:"bytes,490,rep,name=pieces,proto3" json:"pieces,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -623,6 +634,20 @@ func (x *Envelope) GetBarrier() bool {
 	return false
 }
 
+func (x *Envelope) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *Envelope) GetPriority() eventspb.Priority {
+	if x != nil {
+		return x.Priority
+	}
+	return eventspb.Priority(0)
+}
+
 func (x *Envelope) GetPieces() []*eventspb.Piece {
 	if x != nil {
 		return x.Pieces
@@ -661,7 +686,16 @@ type Header struct {
 	// The node on which the last attempt failed, if known.
 	FailedOn string `protobuf:"bytes,13,opt,name=failed_on,json=failedOn,proto3" json:"failed_on,omitempty"`
 	// How many attempts timed out or crashed.
-	Crashes       uint32 `protobuf:"varint,15,opt,name=crashes,proto3" json:"crashes,omitempty"`
+	Crashes uint32 `protobuf:"varint,15,opt,name=crashes,proto3" json:"crashes,omitempty"`
+	// The ID of its group, or 0.
+	Group    uint64            `protobuf:"varint,17,opt,name=group,proto3" json:"group,omitempty"`
+	Priority eventspb.Priority `protobuf:"varint,18,opt,name=priority,proto3,enum=covey.events.v1.Priority" json:"priority,omitempty"`
+	// The dedup key, if it was appended with Replace.
+	ReplaceKey string `protobuf:"bytes,19,opt,name=replace_key,json=replaceKey,proto3" json:"replace_key,omitempty"`
+	// The last Settle.waited_ms.
+	WaitedMs int64 `protobuf:"varint,20,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`
+	// See Append.parent_id.
+	HasSuccessor  bool `protobuf:"varint,30,opt,name=has_successor,json=hasSuccessor,proto3" json:"has_successor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -815,6 +849,207 @@ func (x *Header) GetCrashes() uint32 {
 	return 0
 }
 
+func (x *Header) GetGroup() uint64 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
+func (x *Header) GetPriority() eventspb.Priority {
+	if x != nil {
+		return x.Priority
+	}
+	return eventspb.Priority(0)
+}
+
+func (x *Header) GetReplaceKey() string {
+	if x != nil {
+		return x.ReplaceKey
+	}
+	return ""
+}
+
+func (x *Header) GetWaitedMs() int64 {
+	if x != nil {
+		return x.WaitedMs
+	}
+	return 0
+}
+
+func (x *Header) GetHasSuccessor() bool {
+	if x != nil {
+		return x.HasSuccessor
+	}
+	return false
+}
+
+// Group counts the messages of an app that name one group.
+type Group struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the app's result keyspace, so that a later app with the same name has other groups.
+	Scope  uint64   `protobuf:"varint,1,opt,name=scope,proto3" json:"scope,omitempty"`
+	Name   string   `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Shares []*Share `protobuf:"bytes,3,rep,name=shares,proto3" json:"shares,omitempty"`
+	// The messages that have left. Dead letters are in shares instead.
+	Succeeded uint64 `protobuf:"varint,4,opt,name=succeeded,proto3" json:"succeeded,omitempty"`
+	Failed    uint64 `protobuf:"varint,5,opt,name=failed,proto3" json:"failed,omitempty"`
+	Cancelled uint64 `protobuf:"varint,6,opt,name=cancelled,proto3" json:"cancelled,omitempty"`
+	// When those three counts end, on the replicated clock, unless the group has live messages then.
+	DeadlineMs int64 `protobuf:"varint,7,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"`
+	// The number of items that are listed under it.
+	Items         uint64 `protobuf:"varint,8,opt,name=items,proto3" json:"items,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Group) Reset() {
+	*x = Group{}
+	mi := &file_events_store_storepb_disk_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Group) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Group) ProtoMessage() {}
+
+func (x *Group) ProtoReflect() protoreflect.Message {
+	mi := &file_events_store_storepb_disk_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Group.ProtoReflect.Descriptor instead.
+func (*Group) Descriptor() ([]byte, []int) {
+	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *Group) GetScope() uint64 {
+	if x != nil {
+		return x.Scope
+	}
+	return 0
+}
+
+func (x *Group) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Group) GetShares() []*Share {
+	if x != nil {
+		return x.Shares
+	}
+	return nil
+}
+
+func (x *Group) GetSucceeded() uint64 {
+	if x != nil {
+		return x.Succeeded
+	}
+	return 0
+}
+
+func (x *Group) GetFailed() uint64 {
+	if x != nil {
+		return x.Failed
+	}
+	return 0
+}
+
+func (x *Group) GetCancelled() uint64 {
+	if x != nil {
+		return x.Cancelled
+	}
+	return 0
+}
+
+func (x *Group) GetDeadlineMs() int64 {
+	if x != nil {
+		return x.DeadlineMs
+	}
+	return 0
+}
+
+func (x *Group) GetItems() uint64 {
+	if x != nil {
+		return x.Items
+	}
+	return 0
+}
+
+// Share counts a group's messages in one list.
+type Share struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	List          uint64                 `protobuf:"varint,1,opt,name=list,proto3" json:"list,omitempty"`
+	Dead          bool                   `protobuf:"varint,2,opt,name=dead,proto3" json:"dead,omitempty"`
+	Count         uint64                 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Share) Reset() {
+	*x = Share{}
+	mi := &file_events_store_storepb_disk_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Share) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Share) ProtoMessage() {}
+
+func (x *Share) ProtoReflect() protoreflect.Message {
+	mi := &file_events_store_storepb_disk_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Share.ProtoReflect.Descriptor instead.
+func (*Share) Descriptor() ([]byte, []int) {
+	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *Share) GetList() uint64 {
+	if x != nil {
+		return x.List
+	}
+	return 0
+}
+
+func (x *Share) GetDead() bool {
+	if x != nil {
+		return x.Dead
+	}
+	return false
+}
+
+func (x *Share) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
 // RefCount counts the queued messages that reference a record.
 type RefCount struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -827,7 +1062,7 @@ type RefCount struct {
 
 func (x *RefCount) Reset() {
 	*x = RefCount{}
-	mi := &file_events_store_storepb_disk_proto_msgTypes[8]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -839,7 +1074,7 @@ func (x *RefCount) String() string {
 func (*RefCount) ProtoMessage() {}
 
 func (x *RefCount) ProtoReflect() protoreflect.Message {
-	mi := &file_events_store_storepb_disk_proto_msgTypes[8]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -852,7 +1087,7 @@ func (x *RefCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefCount.ProtoReflect.Descriptor instead.
 func (*RefCount) Descriptor() ([]byte, []int) {
-	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{8}
+	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RefCount) GetCount() uint64 {
@@ -879,14 +1114,16 @@ type Item struct {
 	Owns      string          `protobuf:"bytes,5,opt,name=owns,proto3" json:"owns,omitempty"`
 	Auxiliary bool            `protobuf:"varint,6,opt,name=auxiliary,proto3" json:"auxiliary,omitempty"`
 	// Its references to blobs count as transient.
-	Transient     bool `protobuf:"varint,7,opt,name=transient,proto3" json:"transient,omitempty"`
+	Transient bool `protobuf:"varint,7,opt,name=transient,proto3" json:"transient,omitempty"`
+	// The ID of the group under which it is listed, or 0.
+	Group         uint64 `protobuf:"varint,8,opt,name=group,proto3" json:"group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Item) Reset() {
 	*x = Item{}
-	mi := &file_events_store_storepb_disk_proto_msgTypes[9]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -898,7 +1135,7 @@ func (x *Item) String() string {
 func (*Item) ProtoMessage() {}
 
 func (x *Item) ProtoReflect() protoreflect.Message {
-	mi := &file_events_store_storepb_disk_proto_msgTypes[9]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -911,7 +1148,7 @@ func (x *Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Item.ProtoReflect.Descriptor instead.
 func (*Item) Descriptor() ([]byte, []int) {
-	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{9}
+	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Item) GetItem() *eventspb.Item {
@@ -963,6 +1200,13 @@ func (x *Item) GetTransient() bool {
 	return false
 }
 
+func (x *Item) GetGroup() uint64 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
 // DedupEntry remembers the result of an append or transaction with a dedup key.
 type DedupEntry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -976,7 +1220,7 @@ type DedupEntry struct {
 
 func (x *DedupEntry) Reset() {
 	*x = DedupEntry{}
-	mi := &file_events_store_storepb_disk_proto_msgTypes[10]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -988,7 +1232,7 @@ func (x *DedupEntry) String() string {
 func (*DedupEntry) ProtoMessage() {}
 
 func (x *DedupEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_events_store_storepb_disk_proto_msgTypes[10]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1001,7 +1245,7 @@ func (x *DedupEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DedupEntry.ProtoReflect.Descriptor instead.
 func (*DedupEntry) Descriptor() ([]byte, []int) {
-	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{10}
+	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DedupEntry) GetSeq() uint64 {
@@ -1041,7 +1285,7 @@ type Garbage struct {
 
 func (x *Garbage) Reset() {
 	*x = Garbage{}
-	mi := &file_events_store_storepb_disk_proto_msgTypes[11]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1053,7 +1297,7 @@ func (x *Garbage) String() string {
 func (*Garbage) ProtoMessage() {}
 
 func (x *Garbage) ProtoReflect() protoreflect.Message {
-	mi := &file_events_store_storepb_disk_proto_msgTypes[11]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1066,7 +1310,7 @@ func (x *Garbage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Garbage.ProtoReflect.Descriptor instead.
 func (*Garbage) Descriptor() ([]byte, []int) {
-	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{11}
+	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Garbage) GetKind() Garbage_Kind {
@@ -1112,12 +1356,13 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\n" +
 	"skipped_to\x18\a \x01(\x04R\tskippedTo\x12\x1d\n" +
 	"\n" +
-	"skipped_at\x18\b \x01(\x04R\tskippedAt\"_\n" +
+	"skipped_at\x18\b \x01(\x04R\tskippedAt\"w\n" +
 	"\vMessageList\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12\x14\n" +
-	"\x05timed\x18\x04 \x01(\x04R\x05timed\"\x93\x01\n" +
+	"\x05timed\x18\x04 \x01(\x04R\x05timed\x12\x16\n" +
+	"\x06marked\x18\x05 \x01(\x04R\x06marked\"\x93\x01\n" +
 	"\x05Queue\x12\x0e\n" +
 	"\x02id\x18\x04 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04last\x18\x01 \x01(\x04R\x04last\x125\n" +
@@ -1139,15 +1384,18 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\x05Owner\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04dead\x18\x02 \x01(\bR\x04dead\x12\x1a\n" +
-	"\bkeyspace\x18\x03 \x01(\tR\bkeyspace\"\xaa\x01\n" +
+	"\bkeyspace\x18\x03 \x01(\tR\bkeyspace\"\xf7\x01\n" +
 	"\bEnvelope\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x12\n" +
 	"\x04blob\x18\x06 \x01(\tR\x04blob\x12\x1d\n" +
 	"\n" +
 	"blob_bytes\x18\a \x01(\x03R\tblobBytes\x12\x18\n" +
-	"\abarrier\x18\t \x01(\bR\abarrier\x12/\n" +
-	"\x06pieces\x18\xea\x03 \x03(\v2\x16.covey.events.v1.PieceR\x06pieces\"\xb8\x03\n" +
+	"\abarrier\x18\t \x01(\bR\abarrier\x12\x14\n" +
+	"\x05group\x18\n" +
+	" \x01(\tR\x05group\x125\n" +
+	"\bpriority\x18\v \x01(\x0e2\x19.covey.events.v1.PriorityR\bpriority\x12/\n" +
+	"\x06pieces\x18\xea\x03 \x03(\v2\x16.covey.events.v1.PieceR\x06pieces\"\xe8\x04\n" +
 	"\x06Header\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12(\n" +
@@ -1167,10 +1415,30 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\bposition\x18\v \x01(\x04R\bposition\x12\x12\n" +
 	"\x04lost\x18\f \x01(\rR\x04lost\x12\x1b\n" +
 	"\tfailed_on\x18\r \x01(\tR\bfailedOn\x12\x18\n" +
-	"\acrashes\x18\x0f \x01(\rR\acrashes\":\n" +
+	"\acrashes\x18\x0f \x01(\rR\acrashes\x12\x14\n" +
+	"\x05group\x18\x11 \x01(\x04R\x05group\x125\n" +
+	"\bpriority\x18\x12 \x01(\x0e2\x19.covey.events.v1.PriorityR\bpriority\x12\x1f\n" +
+	"\vreplace_key\x18\x13 \x01(\tR\n" +
+	"replaceKey\x12\x1b\n" +
+	"\twaited_ms\x18\x14 \x01(\x03R\bwaitedMs\x12#\n" +
+	"\rhas_successor\x18\x1e \x01(\bR\fhasSuccessor\"\xeb\x01\n" +
+	"\x05Group\x12\x14\n" +
+	"\x05scope\x18\x01 \x01(\x04R\x05scope\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12-\n" +
+	"\x06shares\x18\x03 \x03(\v2\x15.covey.store.v1.ShareR\x06shares\x12\x1c\n" +
+	"\tsucceeded\x18\x04 \x01(\x04R\tsucceeded\x12\x16\n" +
+	"\x06failed\x18\x05 \x01(\x04R\x06failed\x12\x1c\n" +
+	"\tcancelled\x18\x06 \x01(\x04R\tcancelled\x12\x1f\n" +
+	"\vdeadline_ms\x18\a \x01(\x03R\n" +
+	"deadlineMs\x12\x14\n" +
+	"\x05items\x18\b \x01(\x04R\x05items\"E\n" +
+	"\x05Share\x12\x12\n" +
+	"\x04list\x18\x01 \x01(\x04R\x04list\x12\x12\n" +
+	"\x04dead\x18\x02 \x01(\bR\x04dead\x12\x14\n" +
+	"\x05count\x18\x03 \x01(\x04R\x05count\":\n" +
 	"\bRefCount\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x12\x18\n" +
-	"\atrimmed\x18\x02 \x01(\bR\atrimmed\"\xdb\x01\n" +
+	"\atrimmed\x18\x02 \x01(\bR\atrimmed\"\xf1\x01\n" +
 	"\x04Item\x12)\n" +
 	"\x04item\x18\x01 \x01(\v2\x15.covey.events.v1.ItemR\x04item\x12\x14\n" +
 	"\x05blobs\x18\x02 \x03(\tR\x05blobs\x12\x14\n" +
@@ -1178,7 +1446,8 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\x05timer\x18\x04 \x01(\v2\x16.covey.events.v1.TimerR\x05timer\x12\x12\n" +
 	"\x04owns\x18\x05 \x01(\tR\x04owns\x12\x1c\n" +
 	"\tauxiliary\x18\x06 \x01(\bR\tauxiliary\x12\x1c\n" +
-	"\ttransient\x18\a \x01(\bR\ttransient\"d\n" +
+	"\ttransient\x18\a \x01(\bR\ttransient\x12\x14\n" +
+	"\x05group\x18\b \x01(\x04R\x05group\"d\n" +
 	"\n" +
 	"DedupEntry\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x0e\n" +
@@ -1210,7 +1479,7 @@ func file_events_store_storepb_disk_proto_rawDescGZIP() []byte {
 }
 
 var file_events_store_storepb_disk_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_events_store_storepb_disk_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_events_store_storepb_disk_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_events_store_storepb_disk_proto_goTypes = []any{
 	(Garbage_Kind)(0),        // 0: covey.store.v1.Garbage.Kind
 	(*State)(nil),            // 1: covey.store.v1.State
@@ -1221,28 +1490,34 @@ var file_events_store_storepb_disk_proto_goTypes = []any{
 	(*Owner)(nil),            // 6: covey.store.v1.Owner
 	(*Envelope)(nil),         // 7: covey.store.v1.Envelope
 	(*Header)(nil),           // 8: covey.store.v1.Header
-	(*RefCount)(nil),         // 9: covey.store.v1.RefCount
-	(*Item)(nil),             // 10: covey.store.v1.Item
-	(*DedupEntry)(nil),       // 11: covey.store.v1.DedupEntry
-	(*Garbage)(nil),          // 12: covey.store.v1.Garbage
-	(*eventspb.Piece)(nil),   // 13: covey.events.v1.Piece
-	(*eventspb.Item)(nil),    // 14: covey.events.v1.Item
-	(*eventspb.Timer)(nil),   // 15: covey.events.v1.Timer
-	(*eventspb.Receipt)(nil), // 16: covey.events.v1.Receipt
+	(*Group)(nil),            // 9: covey.store.v1.Group
+	(*Share)(nil),            // 10: covey.store.v1.Share
+	(*RefCount)(nil),         // 11: covey.store.v1.RefCount
+	(*Item)(nil),             // 12: covey.store.v1.Item
+	(*DedupEntry)(nil),       // 13: covey.store.v1.DedupEntry
+	(*Garbage)(nil),          // 14: covey.store.v1.Garbage
+	(eventspb.Priority)(0),   // 15: covey.events.v1.Priority
+	(*eventspb.Piece)(nil),   // 16: covey.events.v1.Piece
+	(*eventspb.Item)(nil),    // 17: covey.events.v1.Item
+	(*eventspb.Timer)(nil),   // 18: covey.events.v1.Timer
+	(*eventspb.Receipt)(nil), // 19: covey.events.v1.Receipt
 }
 var file_events_store_storepb_disk_proto_depIdxs = []int32{
 	2,  // 0: covey.store.v1.Queue.waiting:type_name -> covey.store.v1.MessageList
 	2,  // 1: covey.store.v1.Queue.dead:type_name -> covey.store.v1.MessageList
-	13, // 2: covey.store.v1.Envelope.pieces:type_name -> covey.events.v1.Piece
-	14, // 3: covey.store.v1.Item.item:type_name -> covey.events.v1.Item
-	15, // 4: covey.store.v1.Item.timer:type_name -> covey.events.v1.Timer
-	16, // 5: covey.store.v1.DedupEntry.receipts:type_name -> covey.events.v1.Receipt
-	0,  // 6: covey.store.v1.Garbage.kind:type_name -> covey.store.v1.Garbage.Kind
-	7,  // [7:7] is the sub-list for method output_type
-	7,  // [7:7] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	15, // 2: covey.store.v1.Envelope.priority:type_name -> covey.events.v1.Priority
+	16, // 3: covey.store.v1.Envelope.pieces:type_name -> covey.events.v1.Piece
+	15, // 4: covey.store.v1.Header.priority:type_name -> covey.events.v1.Priority
+	10, // 5: covey.store.v1.Group.shares:type_name -> covey.store.v1.Share
+	17, // 6: covey.store.v1.Item.item:type_name -> covey.events.v1.Item
+	18, // 7: covey.store.v1.Item.timer:type_name -> covey.events.v1.Timer
+	19, // 8: covey.store.v1.DedupEntry.receipts:type_name -> covey.events.v1.Receipt
+	0,  // 9: covey.store.v1.Garbage.kind:type_name -> covey.store.v1.Garbage.Kind
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_events_store_storepb_disk_proto_init() }
@@ -1256,7 +1531,7 @@ func file_events_store_storepb_disk_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_events_store_storepb_disk_proto_rawDesc), len(file_events_store_storepb_disk_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   12,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
