@@ -2379,7 +2379,7 @@ paths:
       x-experimental: true
   /v1/backup:
     get:
-      description: Without a recipient, the header Covey-Warning says what a restore would lose.
+      description: 'Without a recipient, the header Covey-Warning says what a restore would lose. With X-Covey-Confirm: true, the backup records that its owner accepts that loss.'
       operationId: backup
       parameters: [{$ref: '#/components/parameters/recipient'}]
       responses:

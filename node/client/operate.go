@@ -116,6 +116,12 @@ func (c *Client) Backup(ctx context.Context, w io.Writer, recipients ...string) 
 	return header.Get(wire.HeaderWarning), err
 }
 
+// BackupWithoutSecrets is [Client.Backup] without recipients. The backup records that its owner accepts the loss.
+func (c *Client) BackupWithoutSecrets(ctx context.Context, w io.Writer) error {
+	_, err := c.copyWith(ctx, w, "/v1/backup?", http.Header{wire.HeaderConfirm: {"true"}})
+	return err
+}
+
 // Profile writes a pprof profile of a node's daemon to w. kind is cpu, heap, allocs or goroutine.
 // A CPU profile blocks for length, which is at most a minute.
 func (c *Client) Profile(ctx context.Context, node, kind string, length time.Duration, w io.Writer) error {
@@ -126,7 +132,11 @@ func (c *Client) Profile(ctx context.Context, node, kind string, length time.Dur
 
 // copyTo writes the body of a GET to w.
 func (c *Client) copyTo(ctx context.Context, w io.Writer, path string) (header http.Header, err error) {
-	req := &request{method: http.MethodGet, path: path, idempotent: true}
+	return c.copyWith(ctx, w, path, nil)
+}
+
+func (c *Client) copyWith(ctx context.Context, w io.Writer, path string, sent http.Header) (header http.Header, err error) {
+	req := &request{method: http.MethodGet, path: path, header: sent, idempotent: true}
 	err = c.do(ctx, req, func(resp *http.Response) error {
 		header = resp.Header
 		if resp.StatusCode/100 != 2 {

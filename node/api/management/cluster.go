@@ -56,7 +56,7 @@ type Cluster struct {
 	Health  Health
 	Retirer Retirer
 	Lost    LostData
-	Backup  func(ctx context.Context, w io.Writer, recipients []string) error
+	Backup  func(ctx context.Context, w io.Writer, recipients []string, withoutSecrets bool) error
 	Logger  zerolog.Logger
 }
 
@@ -96,7 +96,7 @@ func (s *Cluster) Routes() []rest.Route {
 		// DiscardLost deletes what references lost data. It refuses while an unreachable node may have the data.
 		{Method: "DELETE", Path: "/v1/lost", Action: auth.Admin, On: rest.OnCluster, Handle: s.discardLost, Out: wire.LostReport{}},
 		// Backup takes a backup of state and code at one index. Without a recipient, the header Covey-Warning says what a
-		// restore would lose.
+		// restore would lose. With X-Covey-Confirm: true, the backup records that its owner accepts that loss.
 		{Method: "GET", Path: "/v1/backup", Action: auth.Admin, On: rest.OnCluster, NeedsVoter: true, Handle: s.backup, Out: rest.Media("*/*"), Params: "recipient"},
 	}
 }
@@ -310,7 +310,7 @@ func (s *Cluster) backup(c *rest.Request) error {
 		}
 		c.W.Header().Set(wire.HeaderWarning, "this backup has no sealing key, so a restore will lose: "+strings.Join(lost, ", "))
 	}
-	if err := s.Backup(c.R.Context(), out, recipients); err != nil {
+	if err := s.Backup(c.R.Context(), out, recipients, c.R.Header.Get(wire.HeaderConfirm) == "true"); err != nil {
 		if !out.started {
 			return err
 		}

@@ -139,7 +139,7 @@ func (s *Scheduler) take(ctx context.Context, schedule *clusterpb.BackupSchedule
 			return err
 		})
 		written := &meter{add: func(n int) error { size += int64(n); progress(); return ctx.Err() }}
-		err := s.writer.Backup(ctx, io.MultiWriter(w, written, sent, copied), schedule.GetRecipients())
+		err := s.writer.Backup(ctx, io.MultiWriter(w, written, sent, copied), schedule.GetRecipients(), schedule.GetWithoutSecrets())
 		_ = copied.Close()
 		if verifyErr := verifying.Wait(); err == nil {
 			err = verifyErr
