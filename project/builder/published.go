@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/filekind"
 	"github.com/covey-dev/covey/project"
 	"github.com/covey-dev/covey/project/manifest"
 )
@@ -83,14 +84,14 @@ func PackagedHazards(ctx context.Context, zipFile, folder string) ([]manifest.Ha
 
 // privateKind describes a file that visitors should not get, or returns "".
 func privateKind(files fs.FS, name string) string {
-	switch s := sampleOf(files, name); {
-	case s.isSecret():
+	switch s := filekind.Of(files, name); {
+	case s.IsSecret():
 		return "a secret"
-	case s.isDatabase():
+	case s.IsDatabase():
 		return "a database"
-	case s.isBackup():
+	case s.IsBackup():
 		return "a dump or a backup"
-	case s.isPHP():
+	case s.IsPHP():
 		return "a server's code"
 	case serverFile.MatchString(name):
 		if text, err := archive.ReadText(files, name); err != nil || password.MatchString(urlPath.ReplaceAllString(text, " ")) {

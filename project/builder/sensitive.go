@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/filekind"
 	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/project"
 	"github.com/covey-dev/covey/project/manifest"
@@ -45,16 +46,16 @@ func (s *Source) fileHazards(ctx context.Context, t *target, traits runtimeinfo.
 		if f.Link != "" || installed[f.Name] || vendored.MatchString(f.Name) {
 			continue
 		}
-		file := sample{name: f.Name}
-		if t.kind == directory || file.isSecret() { // another tool has filled an archive, usually with dependencies
-			file = sampleOf(t.files, f.Name)
+		file := filekind.Named(f.Name)
+		if t.kind == directory || file.IsSecret() { // another tool has filled an archive, usually with dependencies
+			file = filekind.Of(t.files, f.Name)
 		}
 		name := s.nameOf(tree, f.Name)
 		// Only a pattern that the owner has written brings a file such as .env here.
-		if !served[f.Name] && file.isSecret() && (t.kind != directory || !archive.IgnoredByDefault(f.Name)) {
+		if !served[f.Name] && file.IsSecret() && (t.kind != directory || !archive.IgnoredByDefault(f.Name)) {
 			all = append(all, secretHazard(name))
 		}
-		if !served[f.Name] && traits.WebServer && file.isDatabase() {
+		if !served[f.Name] && traits.WebServer && file.IsDatabase() {
 			all = append(all, DatabaseHazard(f.Name))
 		}
 	}
@@ -98,7 +99,7 @@ func DatabaseHazard(name string) manifest.Hazard {
 func localPackageHazards(installed fs.FS, files []archive.File) (all []manifest.Hazard) {
 	for _, f := range files {
 		name, local := npm.LocalName(f.Name)
-		if local && f.Link == "" && !vendored.MatchString(name) && sampleOf(installed, f.Name).isSecret() {
+		if local && f.Link == "" && !vendored.MatchString(name) && filekind.Of(installed, f.Name).IsSecret() {
 			all = append(all, secretHazard(name))
 		}
 	}

@@ -91,6 +91,16 @@ func TestStaticFiles(t *testing.T) {
 			expect("GET", root+"/"+escape, 0, "")
 		}
 	}
+	for _, name := range []string{"prod.env", "a/id_rsa", "terraform.tfstate.backup", ".git/config"} {
+		c.covey("object", "copy", filepath.Join(dir, "outside"), "files:public/"+name, "--data-dir", n.dir)
+		expect("GET", "/bucket/"+name, 404, "")
+	}
+	put, _ := http.NewRequestWithContext(t.Context(), "PUT", n.url()+"/s3/default/files/public/talk.key", strings.NewReader("slides"))
+	put.Header = http.Header{"Authorization": {"Bearer " + c.token}, "X-Amz-Meta-Publish": {"true"}}
+	if resp, err := webClient().Do(put); err != nil || resp.Body.Close() != nil {
+		t.Fatal(err)
+	}
+	expect("GET", "/bucket/talk.key", 200, "slides")
 	has(expect("GET", "/spa/orders/7", 200, "home"), "Cache-Control", "max-age=3600")
 	expect("GET", "/folder/about", 200, "about")
 	has(expect("GET", "/folder/none", 404, ""), "Content-Length", "4")

@@ -3,6 +3,7 @@
 package static
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/sha256"
@@ -25,6 +26,7 @@ import (
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/filekind"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -160,7 +162,7 @@ func (s *Server) open(ctx context.Context, view *state.View, t *clusterpb.Trigge
 		if source == nil {
 			return nil, fs.ErrNotExist
 		}
-		return s.openObject(ctx, bucket.Of(source), path.Join(prefix, name))
+		return s.openObject(ctx, bucket.Of(source), prefix, name, !trigger.NeedsCredentials(t))
 	}
 	// While an alias is split, pages of both versions ask for their assets.
 	var previous *state.Version
@@ -206,12 +208,16 @@ func (s *Server) openPackaged(ctx context.Context, app string, code *clusterpb.A
 	return &file{ReadSeekCloser: f, size: info.Size(), etag: hex.EncodeToString(tag[:16])}, nil
 }
 
-func (s *Server) openObject(ctx context.Context, in bucket.Bucket, key string) (*file, error) {
-	o, err := s.Buckets.Get(ctx, in, key)
+func (s *Server) openObject(ctx context.Context, in bucket.Bucket, prefix, name string, public bool) (*file, error) {
+	o, err := s.Buckets.Get(ctx, in, path.Join(prefix, name))
 	if errors.Is(err, bucket.ErrNotFound) || errors.Is(err, bucket.ErrBadKey) {
 		return nil, fs.ErrNotExist
 	} else if err != nil {
 		return nil, err
+	}
+	// No deploy sees a bucket's objects, so the check for secrets happens here. Only a small object has its body at hand.
+	if public && o.GetMetadata()["publish"] != "true" && filekind.Read(name, bytes.NewReader(o.GetBody())).IsSecret() {
+		return nil, fs.ErrNotExist
 	}
 	content := &objectReader{size: o.GetBytes(), open: func(offset int64) io.ReadCloser {
 		return s.Buckets.Read(ctx, o, offset, o.GetBytes()-offset)

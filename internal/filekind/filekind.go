@@ -1,4 +1,5 @@
-package builder
+// Package filekind tells by its name and its first bytes whether a file is one that strangers should not get.
+package filekind
 
 import (
 	"io"
@@ -8,8 +9,6 @@ import (
 	"slices"
 	"strings"
 )
-
-// This file tells what a file is, by its name and its first bytes.
 
 // maxKeyFile is the size up to which a file is searched for a private key.
 const maxKeyFile = 16 << 10
@@ -53,28 +52,33 @@ var (
 	phpText = regexp.MustCompile(`(?i)<\?(php|=|\s)`)
 )
 
-// sample is a file's name, and its content up to maxKeyFile.
-type sample struct {
+// Sample is a file's name, and its first 16 KiB.
+type Sample struct {
 	name, head string
 	whole      bool
 }
 
-// sampleOf follows a link, as a server would.
-func sampleOf(files fs.FS, name string) sample {
-	s := sample{name: name}
+// Named returns a sample that has only a name.
+func Named(name string) Sample { return Sample{name: name} }
+
+// Of samples a file. It follows a link, as a server would.
+func Of(files fs.FS, name string) Sample {
 	f, err := files.Open(name)
 	if err != nil {
-		return s // packing reports the error
+		return Named(name) // packing reports the error
 	}
 	defer f.Close() // read-only
-	head, _ := io.ReadAll(io.LimitReader(f, maxKeyFile+1))
-	s.head = string(head)
-	s.whole = len(head) <= maxKeyFile
-	return s
+	return Read(name, f)
+}
+
+// Read samples a file's content.
+func Read(name string, content io.Reader) Sample {
+	head, _ := io.ReadAll(io.LimitReader(content, maxKeyFile+1))
+	return Sample{name: name, head: string(head), whole: len(head) <= maxKeyFile}
 }
 
 // named reports whether a pattern matches the file's name, or that of a file of which it is a copy, as a.sql.1.gz is of a.sql.
-func (s sample) named(pattern *regexp.Regexp) bool {
+func (s Sample) named(pattern *regexp.Regexp) bool {
 	for name := path.Base(s.name); !pattern.MatchString(name); {
 		original := copySuffix.ReplaceAllString(name, "")
 		if original == name {
@@ -86,11 +90,12 @@ func (s sample) named(pattern *regexp.Regexp) bool {
 }
 
 // isDataIn reports whether the file holds data, and lies below a folder that says what kind.
-func (s sample) isDataIn(folder *regexp.Regexp) bool {
+func (s Sample) isDataIn(folder *regexp.Regexp) bool {
 	return folder.MatchString(s.name) && s.named(dataName) && !boilerplate.MatchString(path.Base(s.name))
 }
 
-func (s sample) isSecret() bool {
+// IsSecret reports whether the file looks like a private key or credentials.
+func (s Sample) IsSecret() bool {
 	byName := s.named(secretName) || s.isDataIn(secretFolder) || s.named(variablesName) && assignment.MatchString(s.head)
 	if byName && !templateName.MatchString(path.Base(s.name)) && !s.isPublicKey() {
 		return true
@@ -101,16 +106,18 @@ func (s sample) isSecret() bool {
 }
 
 // isPublicKey reports whether the file has public keys or certificates, and nothing else.
-func (s sample) isPublicKey() bool {
+func (s Sample) isPublicKey() bool {
 	rest := publicKey.ReplaceAllString(s.head, "")
 	return s.whole && rest != s.head && strings.TrimSpace(rest) == "" && !strings.Contains(s.head, "PRIVATE KEY")
 }
 
-func (s sample) isDatabase() bool {
+// IsDatabase reports whether the file looks like an embedded database.
+func (s Sample) IsDatabase() bool {
 	return databaseName.MatchString(s.name) || strings.HasPrefix(s.head, "SQLite format 3\x00")
 }
 
-func (s sample) isBackup() bool {
+// IsBackup reports whether the file looks like a dump or a backup.
+func (s Sample) IsBackup() bool {
 	base := path.Base(s.name)
 	if s.named(archiveName) && !downloadName.MatchString(base) && (backupName.MatchString(base) || backupFolder.MatchString(s.name)) {
 		return true
@@ -118,8 +125,8 @@ func (s sample) isBackup() bool {
 	return s.named(dumpName) || s.named(databaseName) || s.isDataIn(backupFolder) || strings.HasPrefix(s.head, "PGDMP")
 }
 
-// isPHP tells config.php.inc from a saved page such as post.php.html by its content.
-func (s sample) isPHP() bool {
+// IsPHP tells config.php.inc from a saved page such as post.php.html by its content.
+func (s Sample) IsPHP() bool {
 	base := strings.ToLower(path.Base(s.name))
 	return s.named(phpName) || (strings.Contains(base, ".php") || strings.Contains(base, ".phtml")) && phpText.MatchString(s.head)
 }
