@@ -50,7 +50,7 @@ func TestSavedFilesMeanTheSameInEveryEncoding(t *testing.T) {
 			"f/covey.yaml", saved("# Grüße\r\nruntime: exec\r\nsecrets: [TYPED]\r\n"),
 			"f/run", "#!/bin/sh\nprintf '%s %s %s|' \"$A\" \"$B\" \"$TYPED\"", "files/order.json", saved(order))
 		o.script(true, "<"+order+">", "covey invoke echo --file %s/ORDER.JSON", dir)
-		o.script(true, "<"+order+">", "covey invoke echo <%s/ORDER.JSON", dir)
+		o.script(true, "<"+order+">", "covey invoke echo --content-type application/json <%s/ORDER.JSON", dir)
 		o.script(true, "\n"+order+"\n", "covey queue send orders --file %s/ORDER.JSON && covey queue receive orders", dir)
 		o.script(true, "<Zoë>\n<Bob>\n<Cy>\n", "covey map echo %s/names.txt --lines", dir)
 		o.script(true, "<1>\n<2>\n<3>\n", "covey map echo %[1]s/A.JSONL %[1]s/b.ndjson", dir)
@@ -60,6 +60,7 @@ func TestSavedFilesMeanTheSameInEveryEncoding(t *testing.T) {
 		o.script(true, fmt.Sprintf("(%d bytes)", len(saved("hünter2\r\n"))), "covey secret set EXACT --from-file %s/password 2>&1", dir)
 		o.script(true, "", "cd %s && covey map cat files --out-dir out && cmp files/order.json out/order.json", dir)
 		o.script(true, "", "cd %s && covey invoke cat --file names.txt | cmp - names.txt && covey invoke cat <names.txt | cmp - names.txt", dir)
+		o.script(true, "", "cd %s && covey invoke cat <ORDER.JSON | cmp - ORDER.JSON", dir)
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -140,19 +139,7 @@ func (in *payloadFlags) read(cmd *cobra.Command, c *client.Client, app string) (
 	if err := in.copyTo(&all, cmd, maxBodyOf(cmd.Context(), c, app)); err != nil {
 		return nil, "", err
 	}
-	return in.asJSON(all.Bytes()), in.mediaType(), nil
-}
-
-// asJSON decodes JSON that has come without a name or a type. Standard input may just as well
-// be a program's bytes, so anything but JSON stays as it is.
-func (in *payloadFlags) asJSON(body []byte) []byte {
-	if in.mediaType() != "" || textfile.IsPlain(body) {
-		return body
-	}
-	if text, err := textfile.Decode(body); err == nil && json.Valid(text) {
-		return text
-	}
-	return body
+	return all.Bytes(), in.mediaType(), nil
 }
 
 // setPayload gives a call its payload and media type. An asynchronous call may have a payload of any
@@ -181,7 +168,7 @@ func (in *payloadFlags) setPayload(cmd *cobra.Command, c *client.Client, call *c
 		return nil, err
 	}
 	if payload.file == nil {
-		call.Body = in.asJSON(payload.memory)
+		call.Body = payload.memory
 	} else {
 		call.Size = payload.size
 		call.Open = func() (io.ReadCloser, error) {

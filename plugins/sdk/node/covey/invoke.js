@@ -35,6 +35,9 @@ function parse(body) {
 	if (decoded === undefined) {
 		throw new SyntaxError('the JSON is not in UTF-8');
 	}
+	if (decoded[0] === '\ufeff') {
+		throw new SyntaxError('the JSON begins with a byte order mark');
+	}
 	return parseText(decoded);
 }
 

@@ -68,7 +68,9 @@ def event(context, raw=False):
         try:
             return _decode(str(payload, "utf-8"))
         except ValueError as err:
-            raise Error("InvalidInput", f"the payload is not valid JSON: {err}", final=True) from None
+            marked = bytes(payload[:3]).startswith((b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"))
+            cause = "it begins with a byte order mark" if marked else err
+            raise Error("InvalidInput", f"the payload is not valid JSON: {cause}", final=True) from None
     if not kind or kind == "application/x-www-form-urlencoded":
         try:
             return _decode(str(payload, "utf-8"))
