@@ -194,6 +194,8 @@ type Spec struct {
 
 	// Stdio applies to the runtimes exec and wasm.
 	Stdio stdio.Options
+	// StrictResults makes the Node.js runtime refuse a result that JSON would silently empty.
+	StrictResults bool
 	// Health and HealthHost describe a web server's health check.
 	Health, HealthHost string
 	// Sessions means that clients depend on the memory of particular instances.

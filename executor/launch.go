@@ -302,6 +302,9 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 		setup.Env = append(append(setup.Env, peerEnv...), web.Variable())
 	}
 	setup.Env = append(setup.Env, spec.Stdio.Variables()...)
+	if spec.StrictResults {
+		setup.Env = append(setup.Env, frame.Attribute{Name: "COVEY_STRICT_RESULTS", Value: "1"})
+	}
 	if spec.Extension > 0 { // the runtimes then let the node hold steps; see events/durable
 		setup.Env = append(setup.Env, frame.Attribute{Name: "COVEY_DURABLE", Value: "1"})
 	}

@@ -870,7 +870,9 @@ type VersionConfig struct {
 	// The owner has set no timeout, so a map's call may take longer than timeout_ms.
 	TimeoutIsDefault bool `protobuf:"varint,526,opt,name=timeout_is_default,json=timeoutIsDefault,proto3" json:"timeout_is_default,omitempty"`
 	// If the command is a line of shell, a failed stage fails its pipeline. A deploy sets it if the command may have one.
-	Pipefail      bool `protobuf:"varint,527,opt,name=pipefail,proto3" json:"pipefail,omitempty"`
+	Pipefail bool `protobuf:"varint,527,opt,name=pipefail,proto3" json:"pipefail,omitempty"`
+	// A result that JSON would silently empty, such as a JavaScript Map, fails its call. A deploy sets it.
+	StrictResults bool `protobuf:"varint,528,opt,name=strict_results,json=strictResults,proto3" json:"strict_results,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1286,6 +1288,13 @@ func (x *VersionConfig) GetTimeoutIsDefault() bool {
 func (x *VersionConfig) GetPipefail() bool {
 	if x != nil {
 		return x.Pipefail
+	}
+	return false
+}
+
+func (x *VersionConfig) GetStrictResults() bool {
+	if x != nil {
+		return x.StrictResults
 	}
 	return false
 }
@@ -3446,7 +3455,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x04Blob\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12#\n" +
-	"\runpacked_size\x18\x03 \x01(\x04R\funpackedSize\"\xba\x11\n" +
+	"\runpacked_size\x18\x03 \x01(\x04R\funpackedSize\"\xe2\x11\n" +
 	"\rVersionConfig\x12\x18\n" +
 	"\aruntime\x18\x01 \x01(\tR\aruntime\x12\x12\n" +
 	"\x04base\x18\x16 \x01(\tR\x04base\x12\x18\n" +
@@ -3512,7 +3521,8 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x10keyless_handlers\x18\x8c\x04 \x03(\tR\x0fkeylessHandlers\x12+\n" +
 	"\x11memory_is_default\x18\x8d\x04 \x01(\bR\x0fmemoryIsDefault\x12-\n" +
 	"\x12timeout_is_default\x18\x8e\x04 \x01(\bR\x10timeoutIsDefault\x12\x1b\n" +
-	"\bpipefail\x18\x8f\x04 \x01(\bR\bpipefail\x1a9\n" +
+	"\bpipefail\x18\x8f\x04 \x01(\bR\bpipefail\x12&\n" +
+	"\x0estrict_results\x18\x90\x04 \x01(\bR\rstrictResults\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +

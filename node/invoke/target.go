@@ -163,6 +163,7 @@ func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor
 		Runtime:        c.GetRuntime(),
 		Handler:        cmp.Or(c.GetCommand(), c.GetHandler()),
 		Stdio:          stdio.Options{InitRun: c.GetInitRun(), StreamOutput: c.GetStreamOutput(), OutputType: c.GetOutputType(), Pipefail: c.GetPipefail()},
+		StrictResults:  c.GetStrictResults(),
 		Digest:         artifact.GetDigest(),
 		Image:          artifact.GetImage() != nil,
 		Parts:          state.PartDigests(artifact),

@@ -299,3 +299,37 @@ func TestIntegrationLargeBodies(t *testing.T) {
 		wg.Wait()
 	}
 }
+
+func TestIntegrationAResultThatJSONWouldEmptyIsAFinalError(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	i := prewarm(t, plugins.ConnConfig{})
+	i.load(t, plugins.Setup{
+		Code: writeDir(t, js(`exports.handler = (source) => (0, eval)("(" + source + ")");`)),
+		Env:  plugins.Attributes{{Name: "COVEY_STRICT_RESULTS", Value: "1"}},
+	})
+	returning := func(source string) (string, error) {
+		call := plugins.Call{Body: []byte(source)}
+		call.ContentType = "text/plain"
+		_, body, err := i.invoke(t, call)
+		return string(body), err
+	}
+	for source, want := range map[string]string{
+		`new Map([[1, 2]])`: "Map", `{a: [{tags: new Set([1])}]}`: `"tags" is of the type Set`, `{user: Promise.resolve(1)}`: "Promise",
+		`[new RangeError("x")]`: "Error", `{a: /x/}`: "RegExp", `{a: new ArrayBuffer(2)}`: "ArrayBuffer", `{a: [1].values()}`: "Iterator",
+		`{a: new URLSearchParams("a=1")}`: "URLSearchParams", `{toJSON: () => new Set([1])}`: "Set", `() => 1`: "function",
+	} {
+		_, err := returning(source)
+		if f, ok := errors.AsType[*plugins.FunctionError](err); !ok || f.Type != "BadResult" || !f.Final || !strings.Contains(f.Message, want) {
+			t.Errorf("%s: got %v", source, err)
+		}
+	}
+	for source, want := range map[string]string{
+		`{a: {}, b: "{}", c: Object.create(null), d: new (class {})(), e: undefined}`:     `{"a":{},"b":"{}","c":{},"d":{}}`,
+		`[{}, new Date(0), Object.assign(new Map(), {toJSON: () => 1}), new String("a")]`: `[{},"1970-01-01T00:00:00.000Z",1,"a"]`,
+	} {
+		if got, err := returning(source); err != nil || got != want {
+			t.Errorf("%s: got %s, %v", source, got, err)
+		}
+	}
+}

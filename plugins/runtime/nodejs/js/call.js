@@ -4,6 +4,7 @@
 const { Context } = require('./covey/context.js');
 const { CoveyError } = require('./covey/errors.js');
 const { decode, encode } = require('./covey/invoke.js');
+const { strictJSON } = require('./covey/json.js');
 const shared = require('./covey/shared.js');
 const codec = require('./codec.js');
 const { endLines } = require('./console.js');
@@ -100,7 +101,7 @@ class Call {
 		} else if (typeof value === 'object' && value !== null && (value instanceof Uint8Array || value instanceof ArrayBuffer)) {
 			({ body, contentType } = encode(value));
 		} else {
-			[body, contentType] = [jsonOf(value), 'application/json'];
+			[body, contentType] = [jsonOf(value, this.runtime.strictResults), 'application/json'];
 		}
 		const limit = this.runtime.maxOutput;
 		if (body.length * 3 > limit && Buffer.byteLength(body) > limit) {
@@ -274,9 +275,9 @@ function bytesOf(piece) {
 	throw badResult(`a stream must yield strings or bytes, not ${piece === null ? 'null' : typeof piece}`);
 }
 
-function jsonOf(value) {
+function jsonOf(value, strict) {
 	try {
-		return JSON.stringify(value) ?? 'null';
+		return strict ? strictJSON(value) : JSON.stringify(value) ?? 'null';
 	} catch (err) {
 		throw badResult(err?.message);
 	}

@@ -37,6 +37,7 @@ class Runtime {
 		this.session = new Session(output, this);
 		this.handler = undefined;
 		this.maxOutput = Infinity;
+		this.strictResults = false;
 		this.#hooks = hooks;
 	}
 
@@ -105,6 +106,7 @@ class Runtime {
 				require('node:inspector').open(Number(inspect[1]), '127.0.0.1');
 			}
 			provideToImport(setup.code, setup.cache);
+			this.strictResults = process.env.COVEY_STRICT_RESULTS !== undefined;
 			if (process.env.COVEY_DURABLE) {
 				require('./covey/hold.cjs');
 			}
