@@ -76,6 +76,9 @@ type Inspector interface {
 	// stop. Callers choose IDs, so an ID can occur in several queues; only queues whose
 	// names start with prefix are searched. Cancel returns the message, or ErrNotFound.
 	Cancel(ctx context.Context, prefix, id string) (*eventspb.Stored, error)
+	// CountGroup counts the messages of an app's group. It first waits until none of them waits
+	// or runs, for up to wait and at most MaxWait. An unknown group has no messages.
+	CountGroup(ctx context.Context, app, group string, wait time.Duration) (*eventspb.GroupInfo, error)
 }
 
 // Policy controls how the leader delivers a queue's messages. It is derived from
@@ -93,6 +96,8 @@ type Policy struct {
 	Window time.Duration
 	// MaxInFlight limits the number of leased messages; 0 means no limit.
 	MaxInFlight int
+	// PerGroup holds for each of the queue's groups. The messages without a group form one.
+	PerGroup GroupLimits
 	// Lease is how long a lease lasts without renewal. The default is 8 s for a served
 	// queue, whose leases are renewed automatically, and 30 s for a queue requested by
 	// name.
@@ -130,6 +135,14 @@ type Placement struct {
 	// Timeout is the longest that the call may run. If it is 0, the queue's window does not apply.
 	Timeout time.Duration
 	// Rate limits how quickly messages are leased.
+	Rate Rate
+}
+
+// GroupLimits limits the calls of one group. Its zero value has no limit.
+type GroupLimits struct {
+	// MaxConcurrency is the most calls in progress.
+	MaxConcurrency int
+	// Rate has no Function, because each group has its own bucket.
 	Rate Rate
 }
 

@@ -11,10 +11,14 @@ func (l *leaseManager) onApplied(txns []*eventspb.Txn, results []*eventspb.TxnRe
 			continue
 		}
 		l.applied(txn)
-		for _, queue := range results[i].GetOutcome().GetFired() {
-			l.appended(queue)
+		out := results[i].GetOutcome()
+		for _, a := range out.GetArrivals() {
+			l.arrived(a)
 		}
-		for _, u := range results[i].GetOutcome().GetUnblocked() {
+		for _, r := range out.GetReplaced() {
+			l.purged(l.queue(r.GetQueue()), []uint64{r.GetSeq()})
+		}
+		for _, u := range out.GetUnblocked() {
 			q := l.queue(u.GetQueue())
 			for _, seq := range u.GetSeqs() {
 				l.rescan(q, seq)
@@ -46,19 +50,10 @@ func (l *leaseManager) applied(txn *eventspb.Txn) {
 		delayed = delayed || s.GetDelayMs() > 0
 	}
 	for _, a := range txn.GetAppends() {
-		if a.GetQueue() != "" {
-			l.appended(a.GetQueue())
-		}
 		delayed = delayed || a.GetDelayMs() > 0
 	}
 	if delayed {
-		l.lookAhead()
-	}
-	for _, f := range txn.GetFeeds() {
-		l.appended(f.GetQueue())
-	}
-	for _, r := range txn.GetRedrives() {
-		l.appended(r.GetQueue())
+		l.report(l.delays.lookAhead())
 	}
 	for _, p := range txn.GetPurges() {
 		if !p.GetDead() {
@@ -84,17 +79,9 @@ func (l *leaseManager) purged(q *queueState, seqs []uint64) {
 	for _, seq := range seqs {
 		q.forget(seq)
 		if seq == q.barrier && seq != 0 {
-			q.barrier = l.firstBarrier(q.name)
-			q.more = true
+			q.moveBarrier(l.firstBarrier(q.name))
 		}
 	}
-	l.activate(q)
-}
-
-// appended records that a queue has new messages.
-func (l *leaseManager) appended(queue string) {
-	q := l.queue(queue)
-	q.more = true
 	l.activate(q)
 }
 
@@ -111,6 +98,7 @@ func (l *leaseManager) settled(s *eventspb.Settle) {
 	case c != nil:
 		l.observe(c, s)
 		l.endCall(c, s)
+		c.endGroupCall(s)
 		l.drop(c)
 	default:
 		q.forget(seq)

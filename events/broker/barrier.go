@@ -16,9 +16,28 @@ func (l *leaseManager) checkBarrier(q *queueState) {
 	if first := l.firstBarrier(q.name); first == q.barrier {
 		l.rescan(q, first)
 	} else {
-		q.barrier = first
-		q.more = true
+		q.moveBarrier(first)
 	}
+}
+
+// waitAtBarrier takes a line out of its ring until the barrier is gone.
+func (w *waitingRoom) waitAtBarrier(ln *line) {
+	ln.leave()
+	if w.atBarrier == nil {
+		w.atBarrier = map[*line]bool{}
+	}
+	w.atBarrier[ln] = true
+}
+
+// moveBarrier replaces a barrier that is gone with the next one, or 0.
+func (w *waitingRoom) moveBarrier(next uint64) {
+	w.barrier = next
+	for ln := range w.atBarrier {
+		if ln.more {
+			w.enter(ln)
+		}
+	}
+	w.atBarrier = nil
 }
 
 // clearsBarrier reports whether the queue's barrier lets a message be delivered now.

@@ -34,9 +34,13 @@ type messageLease struct {
 	lost    uint32 // leases lost before this one
 	key     string
 	node    string
-	until   time.Time
-	index   int    // the heap index, or -1
-	request uint64 // the ID of the request that it was granted to, or 0
+	// group and replaceKey are as in eventspb.Stored. charged is set if the lease stands for a call of that group.
+	group      uint64
+	replaceKey string
+	charged    *groupState
+	until      time.Time
+	index      int    // the heap index, or -1
+	request    uint64 // the ID of the request that it was granted to, or 0
 	// exclusive, job and fence are as in eventspb.Lease.
 	exclusive, job bool
 	fence          uint64
@@ -106,6 +110,7 @@ func (l *leaseManager) add(c *messageLease) {
 	c.queue.leases[c.seq] = c
 	c.queue.countHeld(c.node, 1)
 	delete(c.queue.released, c.seq)
+	c.queue.trackReplaceable(c, true)
 	if c.key != "" {
 		c.queue.busyKeys[c.key]++
 	}
@@ -119,7 +124,9 @@ func (l *leaseManager) drop(c *messageLease) {
 		return
 	}
 	delete(c.queue.leases, c.seq)
+	c.queue.trackReplaceable(c, false)
 	l.endCall(c, nil)
+	c.endGroupCall(nil)
 	if !c.vacated {
 		c.queue.countHeld(c.node, -1)
 	}
@@ -217,6 +224,7 @@ func (l *leaseManager) adopt(node string, held *eventspb.Held) *messageLease {
 	c := &messageLease{
 		queue: q, seq: pb.GetSeq(), attempt: pb.GetAttempt(), lost: s.GetLost(), key: s.GetMessage().GetKey(), node: node,
 		until: l.now().Add(l.duration(q.policy, 0, q.policy.Serve)), exclusive: pb.GetExclusive(), job: pb.GetJob(), fence: pb.GetFence(),
+		group: s.GetGroupId(), replaceKey: s.GetReplaceKey(),
 	}
 	if c.exclusive {
 		_, length := exclusiveTimes(c.job)
@@ -226,6 +234,7 @@ func (l *leaseManager) adopt(node string, held *eventspb.Held) *messageLease {
 		c.until = l.now().Add(time.Duration(ms) * time.Millisecond)
 	}
 	l.add(c)
+	l.beginGroupCall(c)                                    // each lease counts, because its batch is unknown
 	if q.policy.Batch <= 1 && q.placement(s).Timeout > 0 { // of larger batches, the calls are unknown
 		c.countCall()
 	}

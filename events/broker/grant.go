@@ -12,6 +12,7 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/store"
 )
 
 // grantBytes limits the message bytes in one response.
@@ -332,10 +333,12 @@ func (l *leaseManager) grantBatch(q *queueState, first int, a *leaseRequest, n i
 		s, err := l.store.Message(q.name, f.seq)
 		l.report(err)
 		open[f.key] = s.GetAttempt() == 1 && s.GetDueMs() <= now.UnixMilli() && q.leases[f.seq] == nil
+		open[f.key] = open[f.key] && !l.atLimit(q, s.GetGroupId(), now) && !q.withhold(s)
 		if open[f.key] {
 			b.Deliveries = append(b.Deliveries, l.grant(q, s, a, now))
 		}
 	}
+	l.chargeGroups(q, b)
 	if served {
 		l.placed(q.leases[head.GetSeq()], head, now)
 	}
@@ -383,7 +386,10 @@ func (l *leaseManager) followers(q *queueState, limit int) (found []follower) {
 func (l *leaseManager) grant(q *queueState, s *eventspb.Stored, a *leaseRequest, now time.Time) *eventspb.Delivery {
 	c := &messageLease{
 		queue: q, seq: s.GetSeq(), attempt: s.GetAttempt(), lost: s.GetLost(), key: s.GetMessage().GetKey(), node: a.node, request: a.id,
+		group: s.GetGroupId(), replaceKey: s.GetReplaceKey(),
 	}
+	q.served = store.LineOf(s)
+	q.yielded = false
 	length := l.duration(q.policy, a.lease, a.queue == "")
 	if a.queue == "" && (q.policy.Exclusive || q.ordered(c.key)) {
 		l.fence++
@@ -401,8 +407,17 @@ func (l *leaseManager) grant(q *queueState, s *eventspb.Stored, a *leaseRequest,
 	a.bytes += proto.Size(s.GetMessage())
 	return &eventspb.Delivery{
 		Lease: lease, Message: s.GetMessage(), LastReason: s.GetReason(), FailedOn: s.GetFailedOn(), Lost: s.GetLost(), Position: s.GetPosition(),
-		Crashes: s.GetCrashes(), LeaseMs: length.Milliseconds(), AgeMs: max(now.UnixMilli()-s.GetAcceptedMs(), 0),
+		Crashes: s.GetCrashes(), LeaseMs: length.Milliseconds(), AgeMs: max(now.UnixMilli()-s.GetAcceptedMs(), 0), WaitedMs: waitedMs(s, now),
 	}
+}
+
+// waitedMs implements Delivery.waited_ms. A message that came back without a delay has no record of
+// when that was, so all of its age counts as waiting.
+func waitedMs(s *eventspb.Stored, now time.Time) int64 {
+	if s.GetDueMs() == 0 {
+		return max(now.UnixMilli()-s.GetAcceptedMs(), 0)
+	}
+	return s.GetWaitedMs() + max(now.UnixMilli()-s.GetDueMs(), 0)
 }
 
 // shouldWait reports whether a partial batch should wait for more messages.

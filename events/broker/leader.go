@@ -59,9 +59,11 @@ type leader struct {
 	notifier *notifier
 	// deletions wakes the requests that wait for an item's deletion, by keyspace and key.
 	deletions *notifier
-	timers    timers
-	turns     turns
-	upcoming  upcoming
+	// drained wakes the requests that wait for a group's last message.
+	drained  *notifier
+	timers   timers
+	turns    turns
+	upcoming upcoming
 	// recovered is closed once the nodes have reported their leases from earlier terms.
 	recovered chan struct{}
 	// confirmed is a recent time, on the replicated clock, at which a quorum still followed this leader.
@@ -72,6 +74,7 @@ func newLeader(cfg leaderConfig, m *store.Store, p proposer) *leader {
 	l := &leader{cfg: cfg, store: m, proposer: p, writer: newWriter(stampingProposer{p, cfg.wall, cfg.clock}), notifier: newNotifier()}
 	l.recovered = make(chan struct{})
 	l.deletions = newNotifier()
+	l.drained = newNotifier()
 	l.timers.armed = make(chan struct{}, 1)
 	l.leases = newLeaseManager(l)
 	l.fanout = newFanout(l)
@@ -111,6 +114,7 @@ func (l *leader) onApplied(txns []*eventspb.Txn, results []*eventspb.TxnResult) 
 			continue
 		}
 		l.timers.observe(txn)
+		l.notifyDrained(txn, results[i].GetOutcome())
 		for _, d := range txn.GetDeletes() {
 			l.deletions.notify(d.GetKeyspace() + "/" + d.GetKey())
 		}
@@ -161,12 +165,12 @@ func (l *leader) commit(ctx context.Context, txns []*eventspb.Txn) ([]*eventspb.
 		}
 		txn = l.sanitize(txn)
 		own = append(own, txn)
-		if len(txn.GetPurges()) > 0 {
-			resume, err := l.pauseDelivery(ctx, txn)
+		if len(txn.GetPurges()) > 0 || replaces(txn) {
+			done, err := l.prepareRemoval(ctx, txn)
 			if err != nil {
 				return nil, err
 			}
-			defer resume()
+			defer done()
 		}
 	}
 	applied, err := l.writer.commit(ctx, own...)
@@ -209,58 +213,6 @@ func (l *leader) sanitize(txn *eventspb.Txn) *eventspb.Txn {
 		Purges: txn.GetPurges(), Redrives: txn.GetRedrives(), Drops: txn.GetDrops(), Forgets: txn.GetForgets(),
 		Cause: txn.GetCause(), Dedup: txn.GetDedup(),
 	}
-}
-
-// pauseDelivery stops delivery from the queues that txn purges until resume is called.
-// It also excludes leased messages from the purges.
-func (l *leader) pauseDelivery(ctx context.Context, txn *eventspb.Txn) (resume func(), err error) {
-	purges := make([]*eventspb.Purge, len(txn.GetPurges()))
-	var paused []*queueState
-	resume = func() {
-		l.leases.post(func() {
-			for _, q := range paused {
-				q.paused--
-				l.leases.activate(q)
-			}
-		})
-	}
-	err = l.leases.do(ctx, func() {
-		for i, p := range txn.GetPurges() {
-			purges[i] = p
-			if p.GetDead() {
-				continue
-			}
-			q := l.leases.queue(p.GetQueue())
-			q.paused++
-			paused = append(paused, q)
-			purges[i] = withoutLeased(p, q.leases)
-		}
-	})
-	if err != nil {
-		resume() // the posted function may still run
-		return nil, unavailable(err)
-	}
-	txn.Purges = purges
-	return resume, nil
-}
-
-// withoutLeased returns a purge that excludes leased messages.
-func withoutLeased(p *eventspb.Purge, leases map[uint64]*messageLease) *eventspb.Purge {
-	own := &eventspb.Purge{Queue: p.GetQueue()}
-	if len(p.GetSeqs()) == 0 {
-		for seq := range leases {
-			own.Except = append(own.Except, seq)
-		}
-		return own
-	}
-	// An empty list means all, so start with sequence number 0, which never exists.
-	own.Seqs = []uint64{0}
-	for _, seq := range p.GetSeqs() {
-		if leases[seq] == nil {
-			own.Seqs = append(own.Seqs, seq)
-		}
-	}
-	return own
 }
 
 // cancel cancels the message with the given ID in a queue whose name starts with
@@ -400,7 +352,14 @@ func (l *leader) browse(ctx context.Context, req *eventspb.BrowseRequest) (*even
 	if err := l.beginRead(ctx, req.GetQueue()); err != nil {
 		return nil, err
 	}
-	res, err := l.store.Browse(req)
+	var leased []uint64
+	if req.GetLeased() {
+		var err error
+		if leased, err = l.leasedFor(ctx, req); err != nil {
+			return nil, unavailable(err)
+		}
+	}
+	res, err := l.store.Browse(req, leased...)
 	if err != nil {
 		return nil, err
 	}

@@ -3,7 +3,6 @@ package broker
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -24,6 +23,21 @@ import (
 // One goroutine owns the fields marked below, so it can read the store without blocking
 // other goroutines, which post functions to its inbox. A change is posted before it is
 // acknowledged, so any later request observes it.
+//
+// This file has the loop. Each of the manager's jobs has a file, with the state that it owns:
+//
+//	takeover.go    what a new leader holds back until it knows the earlier leases
+//	applied.go     what applied transactions change
+//	delays.go      when delayed messages become due
+//	lines.go       which messages wait in which line
+//	pick.go        whose turn it is
+//	grouplimit.go  each group's limits
+//	pace.go        each queue's window and each function's rate
+//	agenda.go      which queue is looked at next
+//	place.go       which node gets a message
+//	grant.go       the nodes' requests, and their batches
+//	expiry.go      renewing leases, and settling lost ones
+//	remove.go      keeping purges and replacements away from leased messages
 type leaseManager struct {
 	store    *store.Store
 	policy   func(queue string) events.Policy
@@ -45,38 +59,26 @@ type leaseManager struct {
 	stopped bool
 
 	// Owned by run.
-	queues   map[string]*queueState
-	agenda   agenda
-	shares   fairshare.Shares[string]
-	requests []*leaseRequest
-	expiries leaseHeap
-	// due is the scan position among delayed messages, and next is when the next one
-	// becomes due.
-	due  store.DuePoint
-	next int64
-	// recovered means that nodes have reported their leases, so messages from before
-	// this term may be delivered.
-	recovered bool
-	// orderQuarantine and jobsQuarantine are when the unreported exclusive leases of earlier terms
-	// expire, or zero after that.
-	orderQuarantine, jobsQuarantine time.Time
-	// stopping is when all calls will have ended that nodes reported as revoked but still running.
-	stopping time.Time
+	queues      map[string]*queueState
+	agenda      agenda
+	shares      fairshare.Shares[string]
+	requests    []*leaseRequest
+	expiries    leaseHeap
+	groupTimers groupTimers
+	delays      delays
+	takeover
 	// fence is the latest fencing token.
 	fence uint64
 	// askers holds the requests for served queues during serve, by node. seen is when each node last had one.
 	askers map[string]*leaseRequest
 	seen   map[string]time.Time
-	// buckets enforces the functions' rates. began is when the term began.
+	// buckets enforces the functions' rates.
 	buckets map[state.FunctionKey]*tokenBucket
-	began   time.Time
 	// forgotAt is when forgetIdle last ran.
 	forgotAt time.Time
 	scratch  []candidate // for candidates
 
 	journal *journal
-	// journaled holds the leases that this node granted in an earlier term.
-	journaled []*eventspb.Lease
 
 	ctx context.Context // run's context, set before run starts; bounds commits
 }
@@ -91,7 +93,7 @@ func newLeaseManager(l *leader) *leaseManager {
 		fleet: l.cfg.fleet, askers: map[string]*leaseRequest{}, seen: map[string]time.Time{}, buckets: map[state.FunctionKey]*tokenBucket{},
 		path: l.cfg.journal, wall: l.cfg.wall, fence: l.cfg.skip.FirstFence(l.cfg.term),
 		wake: make(chan struct{}, 1), done: make(chan struct{}),
-		queues: make(map[string]*queueState), agenda: newAgenda(),
+		queues: make(map[string]*queueState), agenda: newAgenda(), delays: delays{store: l.store},
 	}
 }
 
@@ -143,6 +145,7 @@ func (l *leaseManager) run(ctx context.Context) {
 		l.endQuarantine(now)
 		l.releaseDelayed(now)
 		l.fireTimers(now)
+		l.wakeGroups(now)
 		l.forgetIdle(now)
 		early := l.serve(now)
 		timer.Reset(l.nextWake(now))
@@ -167,72 +170,6 @@ func (l *leaseManager) stop() {
 	close(l.done)
 	l.wg.Wait()
 	l.report(l.journal.close())
-}
-
-// start records which messages predate this term. They are not delivered until
-// finishRecovery.
-func (l *leaseManager) start() {
-	var err error
-	l.journal, l.journaled, err = openJournal(l.path)
-	l.report(err)
-	now := l.now()
-	l.due.Ms = now.UnixMilli()
-	l.began = now
-	l.stopping = now
-	l.orderQuarantine = now.Add(orderedLease)
-	l.jobsQuarantine = now.Add(jobLease)
-	found, err := l.store.Queues()
-	l.report(err)
-	for _, f := range found {
-		q := l.queue(f.Queue)
-		q.inherited = f.Seq
-		q.cursor = f.Seq
-	}
-	l.lookAhead()
-}
-
-// adoptReport takes over the leases that a node has reported.
-func (l *leaseManager) adoptReport(node string, report *eventspb.HoldingResponse) {
-	for _, h := range report.GetHeld() {
-		l.adopt(node, h)
-	}
-	if end := l.now().Add(time.Duration(report.GetStoppingMs()) * time.Millisecond); end.After(l.stopping) {
-		l.stopping = end
-	}
-}
-
-// finishRecovery makes deliverable all messages that no node reported as leased.
-func (l *leaseManager) finishRecovery() {
-	if l.recovered {
-		return
-	}
-	l.recovered = true
-	l.settleJournaled()
-	for _, q := range l.queues {
-		l.restart(q)
-	}
-}
-
-// settleJournaled counts a loss for each lease that was granted but not reported. Its node,
-// possibly this one, has crashed. If it is only cut off, an exclusive lease must expire first.
-func (l *leaseManager) settleJournaled() {
-	if !l.recovered {
-		return
-	}
-	l.journaled = slices.DeleteFunc(l.journaled, func(pb *eventspb.Lease) bool {
-		if l.queue(pb.GetQueue()).policy.Exclusive {
-			pb.Exclusive = true
-			pb.Job = true
-		}
-		ordered := pb.GetExclusive() && !pb.GetJob()
-		if ordered && !l.orderQuarantine.IsZero() {
-			return false // endQuarantine tries again
-		}
-		if c := l.adopt("", &eventspb.Held{Lease: pb}); c != nil && !c.job {
-			l.settleLost(c)
-		}
-		return true
-	})
 }
 
 // inFlight yields all leases.
@@ -284,39 +221,7 @@ func (l *leaseManager) forgetQueue(q *queueState) {
 	l.leaveLine(q)
 }
 
-// releaseDelayed rescans the delayed messages that have become due.
-func (l *leaseManager) releaseDelayed(now time.Time) {
-	if l.next == 0 || l.next > now.UnixMilli() {
-		return
-	}
-	for {
-		found, err := l.store.Due(now.UnixMilli(), l.due, scanBudget)
-		l.report(err)
-		for _, d := range found {
-			l.rescan(l.queue(d.Queue), d.Seq)
-			l.due = d
-		}
-		if len(found) < scanBudget {
-			break
-		}
-	}
-	// A message added later with an earlier time is deliverable immediately, so this
-	// scan can skip it.
-	l.due = store.DuePoint{Ms: now.UnixMilli() + 1}
-	l.lookAhead()
-}
-
-// lookAhead finds when the next delayed message becomes due.
-func (l *leaseManager) lookAhead() {
-	next, ok, err := l.store.NextDue(l.due.Ms - 1) // NextDue excludes the given time
-	l.report(err)
-	l.next = 0
-	if ok {
-		l.next = next
-	}
-}
-
-// nextWake returns the time until the next lease expiry, due message or queue's timer.
+// nextWake returns the time until the next lease expiry, due message or timer.
 func (l *leaseManager) nextWake(now time.Time) time.Duration {
 	d := time.Hour
 	if timers := l.agenda.timers; len(timers) > 0 {
@@ -330,8 +235,11 @@ func (l *leaseManager) nextWake(now time.Time) time.Duration {
 			d = min(d, end.Sub(now))
 		}
 	}
-	if l.next != 0 {
-		d = min(d, time.UnixMilli(l.next).Sub(now))
+	if len(l.groupTimers) > 0 {
+		d = min(d, l.groupTimers[0].at.Sub(now))
+	}
+	if next := l.delays.next; next != 0 {
+		d = min(d, time.UnixMilli(next).Sub(now))
 	}
 	return max(d, time.Millisecond)
 }

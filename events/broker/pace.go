@@ -24,13 +24,28 @@ type tokenBucket struct {
 
 // wait returns how long it takes until the bucket has a token.
 func (b *tokenBucket) wait(r events.Rate, now time.Time) time.Duration {
-	burst := float64(r.Burst)
-	if burst == 0 {
-		burst = 1 + r.PerSecond*evenBurst.Seconds()
-	}
-	b.tokens = min(b.tokens+r.PerSecond*now.Sub(b.filled).Seconds(), burst)
+	b.tokens = min(b.tokens+r.PerSecond*now.Sub(b.filled).Seconds(), burstOf(r))
 	b.filled = now
 	return time.Duration(min(max(1-b.tokens, 0)/r.PerSecond, time.Hour.Seconds()) * float64(time.Second))
+}
+
+// full reports whether the bucket has all the tokens that it can hold.
+func (b *tokenBucket) full(r events.Rate, now time.Time) bool {
+	b.wait(r, now)
+	return b.tokens == burstOf(r)
+}
+
+func burstOf(r events.Rate) float64 {
+	if r.Burst == 0 {
+		return 1 + r.PerSecond*evenBurst.Seconds()
+	}
+	return float64(r.Burst)
+}
+
+// extraCalls returns Settle.extra_calls within its possible range. Splitting a batch makes fewer than two calls
+// for each message. A false report's debt would outlast its node.
+func (q *queueState) extraCalls(s *eventspb.Settle) float64 {
+	return float64(min(max(int(s.GetExtraCalls()), -1), 2*max(q.policy.Batch, 1)))
 }
 
 // bucket returns a rate's bucket. The previous leader may have just emptied that of an inherited queue.
@@ -112,10 +127,8 @@ func (c *messageLease) freeCall() {
 func (l *leaseManager) endCall(c *messageLease, s *eventspb.Settle) {
 	q := c.queue
 	if r := c.placement.Rate; r.PerSecond > 0 {
-		// Splitting a batch makes fewer than two calls for each message. A false report's debt would outlast its node.
-		most := 2 * max(q.policy.Batch, 1)
 		b := l.bucket(q, r)
-		b.tokens -= float64(min(max(int(s.GetExtraCalls()), -1), most))
+		b.tokens -= q.extraCalls(s)
 		if s.GetExtraCalls() < 0 && len(b.line) > 0 {
 			l.activate(b.line[0])
 		}
@@ -164,6 +177,8 @@ func (q *queueState) holdReason(now time.Time) *eventspb.Hold {
 		return &eventspb.Hold{Reason: eventspb.Hold_REASON_PAUSED}
 	case q.policy.MaxInFlight > 0 && len(q.leases) >= q.policy.MaxInFlight:
 		return &eventspb.Hold{Reason: eventspb.Hold_REASON_MAX_IN_FLIGHT, Limit: float64(q.policy.MaxInFlight)}
+	case q.limitedLines > 0 && !q.mayHaveMessages():
+		return &eventspb.Hold{Reason: q.groupHold.reason, Limit: q.groupHold.limit}
 	case q.waitsFor == nil && now.Sub(q.hold.at) > 2*slotsRetry:
 		return &eventspb.Hold{}
 	}

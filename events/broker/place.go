@@ -51,11 +51,11 @@ type Outlier struct {
 
 // lane is a queue's state for one version. Messages of one version do not hold up those of another.
 type lane struct {
-	// ready counts the version's messages in queueState.ready. parked holds further ones that the scan has passed.
+	// ready counts the version's messages in queueState.ready. parked holds further ones that were read.
 	ready  int
-	parked seqHeap
+	parked rotation
 	// retries holds the version's deliverable messages that have failed before. See retries.go.
-	retries seqHeap
+	retries rotation
 	// nodes holds those that have had a lease.
 	nodes    map[string]*laneNode
 	outliers outlier.Detector[string]
@@ -73,6 +73,9 @@ type readyMessage struct {
 	// inputBytes and holders describe a payload in the blob store.
 	inputBytes int64
 	holders    []string
+	// from and ticket say whose turn it has used, for putBack.
+	from   *rotation
+	ticket uint64
 }
 
 func (q *queueState) lane(version state.VersionKey) *lane {
@@ -273,6 +276,7 @@ func (l *leaseManager) forgetIdle(now time.Time) {
 		return len(b.line) == 0 && now.Sub(b.filled) > events.MaxBackoff
 	})
 	for _, q := range l.queues {
+		q.forgetIdleGroups(now)
 		for version, lane := range q.lanes {
 			for node, own := range lane.nodes {
 				if own.leases == 0 && now.Sub(own.granted) > outlier.ListedFor {
@@ -280,7 +284,7 @@ func (l *leaseManager) forgetIdle(now time.Time) {
 					lane.outliers.Forget(node)
 				}
 			}
-			if len(lane.nodes)+lane.ready+len(lane.parked)+len(lane.retries) == 0 {
+			if len(lane.nodes)+lane.ready+len(lane.parked.lines)+len(lane.retries.lines) == 0 {
 				delete(q.lanes, version)
 			}
 		}

@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"container/heap"
 	"slices"
 	"time"
 
@@ -10,7 +9,7 @@ import (
 
 // While first attempts wait, retries get a third of a queue's calls, or every other one if few run. Retries are the oldest messages, so they
 // would otherwise go first, and a few inputs that keep failing or hanging would hold up all others.
-// The scan sets them aside in their lane, and they become ready one at a time.
+// They are set aside in their lane, where their groups take turns, and become ready one at a time.
 
 // isRetry reports whether a message has failed before. One that has only lost its node has not.
 func isRetry(s *eventspb.Stored) bool { return s.GetAttempt() > s.GetLost()+1 }
@@ -24,29 +23,27 @@ func (q *queueState) retriesTurn(now time.Time) bool {
 	return takingTurns || 3*(q.retrying+1) <= q.batches
 }
 
-// readyRetries makes one retry of each lane ready, if it is their turn or the lane has nothing else.
-func (l *leaseManager) readyRetries(q *queueState, now time.Time) (early bool) {
-	turn := q.retriesTurn(now)
+// readyRetries makes one retry of each lane ready, if it is their turn, or the lane has nothing else of that priority or a higher one.
+func (p *pick) readyRetries() {
+	q := p.q
+	turn := q.retriesTurn(p.now)
 	for version, lane := range q.lanes {
-		hasOne := func(r *readyMessage) bool { return r.Version == version && isRetry(r.Stored) }
-		if len(lane.retries) == 0 || lane.ready > 0 && !turn || slices.ContainsFunc(q.ready, hasOne) {
-			continue
-		}
-		for scanned := 0; len(lane.retries) > 0; scanned++ {
-			if scanned == scanBudget {
-				return true
-			}
-			s, err := l.store.Message(q.name, heap.Pop(&lane.retries).(uint64))
-			l.report(err)
-			if s != nil && l.deliverable(q, s, now) {
-				l.addReady(q, s, q.placement(s))
-				last := len(q.ready) - 1
-				q.ready = slices.Insert(q.ready[:last], 0, q.ready[last])
+		for p.budget > 0 {
+			ln := p.firstWithin(&lane.retries)
+			if ln == nil {
 				break
 			}
+			own := rank(ln.id.Priority)
+			goesFirst := func(r *readyMessage) bool {
+				other := rank(r.GetPriority())
+				return r.Version == version && (other < own || other == own && (!turn || isRetry(r.Stored)))
+			}
+			if slices.ContainsFunc(q.ready, goesFirst) {
+				break
+			}
+			p.takeTurn(ln)
 		}
 	}
-	return false
 }
 
 // countBatch adds n to the leased batches, for one whose first lease is c.

@@ -144,6 +144,8 @@ const (
 	Ending_ENDING_SUCCEEDED Ending = 0
 	Ending_ENDING_FAILED    Ending = 1
 	Ending_ENDING_CANCELLED Ending = 2
+	// The message was no call, and does not count.
+	Ending_ENDING_NONE Ending = 3
 )
 
 // Enum value maps for Ending.
@@ -152,11 +154,13 @@ var (
 		0: "ENDING_SUCCEEDED",
 		1: "ENDING_FAILED",
 		2: "ENDING_CANCELLED",
+		3: "ENDING_NONE",
 	}
 	Ending_value = map[string]int32{
 		"ENDING_SUCCEEDED": 0,
 		"ENDING_FAILED":    1,
 		"ENDING_CANCELLED": 2,
+		"ENDING_NONE":      3,
 	}
 )
 
@@ -3203,7 +3207,7 @@ type Outcome struct {
 	NextAfter uint64 `protobuf:"varint,5,opt,name=next_after,json=nextAfter,proto3" json:"next_after,omitempty"`
 	// The messages that a purge or a redrive may have made deliverable. Only the leader reads this.
 	Unblocked []*Unblocked `protobuf:"bytes,6,rep,name=unblocked,proto3" json:"unblocked,omitempty"`
-	// The lines to which messages were added, except for the one without a group or a priority. Only the leader reads this.
+	// The lines to which live messages were added. Only the leader reads this.
 	Arrivals []*Arrival `protobuf:"bytes,7,rep,name=arrivals,proto3" json:"arrivals,omitempty"`
 	// The messages that appends have replaced. Only the leader reads this.
 	Replaced []*Replaced `protobuf:"bytes,8,rep,name=replaced,proto3" json:"replaced,omitempty"`
@@ -4575,11 +4579,12 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\fVERDICT_DONE\x10\x01\x12\x11\n" +
 	"\rVERDICT_RETRY\x10\x02\x12\x13\n" +
 	"\x0fVERDICT_RELEASE\x10\x03\x12\x10\n" +
-	"\fVERDICT_DEAD\x10\x04*G\n" +
+	"\fVERDICT_DEAD\x10\x04*X\n" +
 	"\x06Ending\x12\x14\n" +
 	"\x10ENDING_SUCCEEDED\x10\x00\x12\x11\n" +
 	"\rENDING_FAILED\x10\x01\x12\x14\n" +
-	"\x10ENDING_CANCELLED\x10\x02*d\n" +
+	"\x10ENDING_CANCELLED\x10\x02\x12\x0f\n" +
+	"\vENDING_NONE\x10\x03*d\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vSTATE_READY\x10\x01\x12\x11\n" +

@@ -1499,7 +1499,9 @@ type BrowseRequest struct {
 	// Like id, for several. The response is brief, and omits those that are not found.
 	Ids []string `protobuf:"bytes,10,rep,name=ids,proto3" json:"ids,omitempty"`
 	// With id: how long to wait for the message to be done, dead or removed, at most events.MaxWait.
-	WaitMs        int64 `protobuf:"varint,20,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	WaitMs int64 `protobuf:"varint,20,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	// With wait_ms: the wait also ends once Stored.attempt exceeds this, unless it is 0.
+	WaitAttempt   uint32 `protobuf:"varint,21,opt,name=wait_attempt,json=waitAttempt,proto3" json:"wait_attempt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1607,6 +1609,13 @@ func (x *BrowseRequest) GetIds() []string {
 func (x *BrowseRequest) GetWaitMs() int64 {
 	if x != nil {
 		return x.WaitMs
+	}
+	return 0
+}
+
+func (x *BrowseRequest) GetWaitAttempt() uint32 {
+	if x != nil {
+		return x.WaitAttempt
 	}
 	return 0
 }
@@ -2420,7 +2429,7 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\n" +
 	"SizesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xf8\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x9b\x02\n" +
 	"\rBrowseRequest\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04dead\x18\x02 \x01(\bR\x04dead\x12\x14\n" +
@@ -2433,7 +2442,8 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\x05brief\x18\t \x01(\bR\x05brief\x12\x10\n" +
 	"\x03ids\x18\n" +
 	" \x03(\tR\x03ids\x12\x17\n" +
-	"\await_ms\x18\x14 \x01(\x03R\x06waitMs\"Y\n" +
+	"\await_ms\x18\x14 \x01(\x03R\x06waitMs\x12!\n" +
+	"\fwait_attempt\x18\x15 \x01(\rR\vwaitAttempt\"Y\n" +
 	"\x0eBrowseResponse\x123\n" +
 	"\bmessages\x18\x01 \x03(\v2\x17.covey.events.v1.StoredR\bmessages\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\"7\n" +

@@ -4,8 +4,10 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store/storepb"
 	"github.com/covey-dev/covey/internal/feature"
@@ -56,6 +58,9 @@ func (r rules) validate(txn *eventspb.Txn, envelopes []*storepb.Envelope) error 
 		if t := p.GetTimer(); t != nil && err == nil {
 			err = r.validateNames(t.GetQueue())
 		}
+		if p.GetGroup() != "" && err == nil {
+			err = r.validateNames(p.GetGroup())
+		}
 		if err != nil {
 			return fmt.Errorf("put %d: %w", i, err)
 		}
@@ -64,6 +69,11 @@ func (r rules) validate(txn *eventspb.Txn, envelopes []*storepb.Envelope) error 
 	for i, d := range txn.GetDeletes() {
 		if err := stored.validateItem(d.GetKeyspace(), d.GetKey(), d.GetEmit()); err != nil {
 			return fmt.Errorf("delete %d: %w", i, err)
+		}
+	}
+	for i, p := range txn.GetPurges() {
+		if err := r.validateResult(p.GetResult()); err != nil {
+			return fmt.Errorf("purge %d: %w", i, err)
 		}
 	}
 	for i, d := range txn.GetRedrives() {
@@ -109,6 +119,20 @@ func (r rules) validateItem(keyspace, key, emit string, blobs ...string) error {
 	return nil
 }
 
+// maxResult limits the value of a Purge.result, which is stored once for each message.
+const maxResult = 8 << 10
+
+// validateResult checks a Purge.result, which may be nil.
+func (r rules) validateResult(p *eventspb.Put) error {
+	switch {
+	case p == nil:
+		return nil
+	case len(p.GetKey()) > r.keyPart || len(p.GetValue()) > maxResult:
+		return fmt.Errorf("the result of a removed message may have %d bytes in its key, and %d in its value", r.keyPart, maxResult)
+	}
+	return r.validateNames(p.GetKeyspace())
+}
+
 func (r rules) validateAppend(a *eventspb.Append, l *storepb.Envelope) error {
 	if (a.GetQueue() == "") == (a.GetStream() == "") {
 		return fmt.Errorf("exactly one of queue and stream must be set")
@@ -118,6 +142,18 @@ func (r rules) validateAppend(a *eventspb.Append, l *storepb.Envelope) error {
 	}
 	if n := max(len(l.GetKey()), len(a.GetDedup())); n > r.keyPart {
 		return fmt.Errorf("message key or dedup key is %d bytes; the limit is %d", n, r.keyPart)
+	}
+	if n := len(l.GetGroup()); n > r.keyPart {
+		return fmt.Errorf("the group's name is %d bytes; the limit is %d", n, r.keyPart)
+	}
+	if !slices.Contains(events.Priorities[:], l.GetPriority()) {
+		return fmt.Errorf("there is no priority %d", l.GetPriority())
+	}
+	if a.GetReplace() != nil && (a.GetDedup() == "" || a.GetQueue() == "") {
+		return errors.New("only a message with a dedup key, in a queue, can replace another")
+	}
+	if err := r.validateResult(a.GetReplace().GetResult()); err != nil {
+		return err
 	}
 	if b := l.GetBlob(); b != "" && !validDigest(b) {
 		return fmt.Errorf("%.80q is not a hex SHA-256 digest", b)

@@ -11,6 +11,9 @@
 // are then swept incrementally, so dropping a million messages does not block other
 // writes.
 //
+// A list's messages are also indexed by line, which is their group and priority. A group has
+// one record in its app, which counts its messages in each list and those that have ended.
+//
 // A message that came from a stream is stored only in the stream, and queues reference
 // it. The record is deleted once it has been trimmed and the last reference is gone.
 //

@@ -22,13 +22,13 @@ func (v *view) item(keyspace uint64, key string) *storepb.Item {
 	return i
 }
 
-// putItem stores an item at the transaction's revision.
-func (w *writeTxn) putItem(p *eventspb.Put) {
+// putItem stores an item at the transaction's revision. removed is nil unless it is a Purge.result.
+func (w *writeTxn) putItem(p *eventspb.Put, removed *eventspb.Removed) {
 	keyspace := w.keyspace(p.GetKeyspace())
 	old := w.item(keyspace.GetId(), p.GetKey())
 	item := &eventspb.Item{
 		Key: p.GetKey(), Value: p.GetValue(), Revision: w.state.GetRevision(), Created: w.state.GetRevision(),
-		ModifiedUnixMs: w.wallMs, DeadlineMs: max(w.after(p.GetTtlMs()), p.GetDeadlineMs()), Emit: p.GetEmit(),
+		ModifiedUnixMs: w.wallMs, DeadlineMs: max(w.after(p.GetTtlMs()), p.GetDeadlineMs()), Emit: p.GetEmit(), Removed: removed,
 	}
 	if item.GetDeadlineMs() > 0 {
 		item.ExpiresUnixMs = w.wallMs + item.GetDeadlineMs() - w.state.GetClockMs()
@@ -39,9 +39,11 @@ func (w *writeTxn) putItem(p *eventspb.Put) {
 	}
 	key := scopedKey(keyspace.GetId(), p.GetKey())
 	size := uint64(len(p.GetKey())+len(p.GetValue())) + p.GetBlobBytes()
+	group := w.openGroup(p.GetKeyspace(), p.GetGroup())
+	w.listItem(group, keyspace.GetId(), p.GetKey())
 	w.write(items, key, &storepb.Item{
 		Item: item, Blobs: p.GetBlobs(), Bytes: size, Timer: p.GetTimer(), Owns: p.GetOwns(), Auxiliary: p.GetAuxiliary(),
-		Transient: p.GetTransient(),
+		Transient: p.GetTransient(), Group: group,
 	})
 	if t := p.GetTimer(); t != nil {
 		w.put(timers, timerKey(t, key), []byte(t.GetQueue()))
@@ -89,6 +91,7 @@ func (w *writeTxn) dropKeyspace(name string) {
 func (w *writeTxn) clearItem(keyspace *storepb.Keyspace, old *storepb.Item) {
 	key := scopedKey(keyspace.GetId(), old.GetItem().GetKey())
 	w.remove(items, key)
+	w.unlistItem(old.GetGroup(), keyspace.GetId(), old.GetItem().GetKey())
 	if ms := old.GetItem().GetDeadlineMs(); ms > 0 {
 		w.remove(expiry, expiryKey(ms, expiresItem, key))
 	}
@@ -191,7 +194,11 @@ func (st *Store) Range(req *eventspb.RangeRequest) (*eventspb.RangeResponse, err
 		if key := req.GetWitness(); key != "" {
 			res.WitnessRevision = v.item(keyspace.GetId(), key).GetItem().GetRevision()
 		}
-		v.eachItem(keyspace.GetId(), req, func(item *eventspb.Item) bool {
+		each := v.eachItem
+		if req.GetGroup() != "" {
+			each = v.eachItemOfGroup
+		}
+		each(keyspace.GetId(), req, func(item *eventspb.Item) bool {
 			if pastEnd(req, item.GetKey()) {
 				return false
 			}

@@ -7,31 +7,36 @@ import "encoding/binary"
 type bucket int
 
 const (
-	meta      bucket = iota // "state" → State, "sum" → sum of the seals
-	queues                  // queue name → Queue
-	streams                 // stream name → Stream
-	keyspaces               // keyspace name → Keyspace
-	owners                  // list or keyspace → Owner
-	messages                // list, seq → Header, Message
-	records                 // stream, position → Header, Message
-	refCounts               // stream, position → RefCount, for records that queues reference
-	ids                     // message ID, list, seq → empty
-	order                   // list, message key, seq → empty, for messages with a key, and with the empty key for barriers
-	due                     // time, list, seq → empty, for delayed messages
-	cursors                 // stream name, queue name → position
-	items                   // keyspace, key → Item
-	dedups                  // queue, stream, txnOwner or tombstoneOwner, dedup key → DedupEntry
-	expiry                  // time, kind, key in items or dedups → empty
-	blobs                   // digest → reference count, and that of the transient ones if any
-	garbage                 // list, stream or keyspace → Garbage
-	timers                  // date, key in items → queue name
+	meta        bucket = iota // "state" → State, "sum" → sum of the seals
+	queues                    // queue name → Queue
+	streams                   // stream name → Stream
+	keyspaces                 // keyspace name → Keyspace
+	owners                    // list or keyspace → Owner
+	messages                  // list, seq → Header, Message
+	records                   // stream, position → Header, Message
+	refCounts                 // stream, position → RefCount, for records that queues reference
+	ids                       // message ID, list, seq → empty
+	order                     // list, message key, seq → empty, for messages with a key, and with the empty key for barriers
+	due                       // time, list, seq → empty, for delayed messages
+	cursors                   // stream name, queue name → position
+	items                     // keyspace, key → Item
+	dedups                    // queue, stream, txnOwner or tombstoneOwner, dedup key → DedupEntry
+	expiry                    // time, kind, key in items, dedups or groups → empty
+	blobs                     // digest → reference count, and that of the transient ones if any
+	garbage                   // list, stream or keyspace → Garbage
+	timers                    // date, key in items → queue name
+	lines                     // list, group, priority, seq → empty; see Line
+	groups                    // group → Group
+	groupNames                // scope, name → group
+	groupItems                // group, key in items → empty
+	replaceable               // list, dedup key, seq → empty, for messages appended with Replace
 	bucketCount
 )
 
 // bucketNames are part of the file format and must not change.
 var bucketNames = [bucketCount]string{
 	"meta", "queues", "streams", "keyspaces", "owners", "messages", "records", "refcounts", "ids", "order", "due",
-	"cursors", "items", "dedups", "expiry", "blobs", "garbage", "timers",
+	"cursors", "items", "dedups", "expiry", "blobs", "garbage", "timers", "lines", "groups", "groupnames", "groupitems", "replaceable",
 }
 
 // fill returns the part of a page that stays in it when it splits. See docs/adr/0088-a-grown-store.md
@@ -101,6 +106,7 @@ func scopedKey(id uint64, key string) []byte {
 const (
 	expiresItem  byte = 'i'
 	expiresDedup byte = 'k'
+	expiresGroup byte = 'g'
 )
 
 func expiryKey(ms int64, kind byte, key []byte) []byte {

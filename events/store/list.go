@@ -66,6 +66,10 @@ func (w *writeTxn) addMessage(s *storepb.MessageList, seq uint64, h *storepb.Hea
 	if h.GetBarrier() {
 		w.put(order, orderKey(s.GetId(), "", seq), emptyValue)
 	}
+	if h.GetReplaceKey() != "" {
+		w.put(replaceable, orderKey(s.GetId(), h.GetReplaceKey(), seq), emptyValue)
+	}
+	w.addToLine(s, seq, h)
 	w.addDue(s, seq, h.GetDueMs())
 	s.Count++
 	s.Bytes += h.GetBytes()
@@ -81,6 +85,10 @@ func (w *writeTxn) removeMessage(s *storepb.MessageList, seq uint64, h *storepb.
 	if h.GetBarrier() {
 		w.remove(order, orderKey(s.GetId(), "", seq))
 	}
+	if h.GetReplaceKey() != "" {
+		w.remove(replaceable, orderKey(s.GetId(), h.GetReplaceKey(), seq))
+	}
+	w.removeFromLine(s, seq, h)
 	w.removeDue(s, seq, h.GetDueMs())
 	s.Count--
 	s.Bytes -= h.GetBytes()

@@ -18,20 +18,24 @@ const maxBulk = 10_000
 // enqueue adds a message at the end of a queue.
 func (w *writeTxn) enqueue(a *eventspb.Append, l *storepb.Envelope) *eventspb.Receipt {
 	q := w.queue(a.GetQueue())
-	if r := w.findDuplicate(q.GetId(), a.GetDedup()); r != nil {
+	repeat := repeatKey(a, l.GetId())
+	if r := w.findDuplicate(q.GetId(), repeat); r != nil {
 		return r
 	}
 	h := &storepb.Header{
 		Id: l.GetId(), Key: l.GetKey(), AcceptedUnixMs: w.wallMs, AcceptedMs: w.state.GetClockMs(), Blob: l.GetBlob(),
 		Barrier: l.GetBarrier(), Attempt: 1, DueMs: w.after(a.GetDelayMs()), Transient: a.GetTransient(),
+		Group: w.openGroup(a.GetQueue(), l.GetGroup()), Priority: l.GetPriority(),
+	}
+	if a.GetReplace() != nil {
+		h.ReplaceKey = a.GetDedup()
+		w.replace(a, q.GetWaiting())
 	}
 	h.Bytes = uint64(max(l.GetBlobBytes(), 0))
 	for _, piece := range l.GetPieces() {
 		h.Pieces = append(h.Pieces, hex.EncodeToString(piece.GetDigest()))
 	}
-	list := q.GetWaiting()
 	if a.GetDeadReason() != "" {
-		list = q.GetDead()
 		h.Reason = a.GetDeadReason()
 		h.Attempt = max(a.GetAttempt(), 1)
 		h.DueMs = 0
@@ -39,9 +43,17 @@ func (w *writeTxn) enqueue(a *eventspb.Append, l *storepb.Envelope) *eventspb.Re
 	value := w.pack(h, a.GetMessage())
 	w.retainBlobs(h.GetTransient(), h.GetBlob())
 	w.retainBlobs(h.GetTransient(), h.GetPieces()...)
-	q.Last = w.next(q.GetLast())
-	w.addMessage(list, q.GetLast(), h, value)
-	return w.remember(q.GetId(), a.GetDedup(), &eventspb.Receipt{Seq: q.GetLast(), Id: l.GetId()})
+	if a.GetDeadReason() != "" {
+		q.Last = w.next(q.GetLast())
+		w.addMessage(q.GetDead(), q.GetLast(), h, value)
+	} else {
+		w.addLive(a.GetQueue(), q, h, value)
+	}
+	receipt := &eventspb.Receipt{Seq: q.GetLast(), Id: l.GetId()}
+	if a.GetReplace() != nil {
+		w.takeOverKey(q.GetId(), a.GetDedup(), receipt)
+	}
+	return w.remember(q.GetId(), repeat, receipt)
 }
 
 // settle applies the verdict for a verified lease.
@@ -53,11 +65,14 @@ func (w *writeTxn) settle(s *eventspb.Settle, c leasedMessage) {
 	firstDelivery := h.GetAttempt() == 1 && h.GetReason() == ""
 	if firstDelivery && !strings.HasPrefix(s.GetLease().GetQueue(), string(events.KindAsync)+"/") {
 		h.AcceptedMs = w.state.GetClockMs() // an event's age counts from its first delivery
+	} else {
+		h.WaitedMs = cmp.Or(s.GetWaitedMs(), h.GetWaitedMs())
 	}
 	switch s.GetVerdict() {
 	case eventspb.Verdict_VERDICT_DONE:
 		w.removeMessage(q.GetWaiting(), seq, h)
 		w.releasePayload(h)
+		w.countEnding(h.GetGroup(), s.GetEnding())
 	case eventspb.Verdict_VERDICT_DEAD:
 		w.removeMessage(q.GetWaiting(), seq, h)
 		h.DueMs = 0
@@ -103,22 +118,16 @@ func (w *writeTxn) purge(p *eventspb.Purge, out *eventspb.Outcome) {
 	}
 	before := list.GetCount()
 	if len(p.GetSeqs()) > 0 {
-		var keys []string
-		for _, seq := range p.GetSeqs() {
-			if h, _ := w.message(list.GetId(), seq); h != nil {
-				w.removeMessage(list, seq, h)
-				w.releasePayload(h)
-				keys = append(keys, h.GetKey())
-			}
+		if p.GetDead() {
+			w.discardDead(list, p.GetSeqs())
+		} else {
+			w.cancel(p.GetQueue(), list, p.GetSeqs(), p.GetResult())
 		}
 		out.Moved += before - list.GetCount()
-		if !p.GetDead() {
-			unblock(out, p.GetQueue(), w.heads(list, keys))
-		}
 		return
 	}
 	fresh := w.newList(p.GetQueue(), p.GetDead())
-	for _, seq := range p.GetExcept() {
+	for _, seq := range slices.Sorted(slices.Values(p.GetExcept())) { // in order, as the index of lines assumes
 		if h, msg := w.message(list.GetId(), seq); h != nil {
 			value := append(w.withHeader(h, len(msg)), msg...)
 			w.removeMessage(list, seq, h)
@@ -132,6 +141,14 @@ func (w *writeTxn) purge(p *eventspb.Purge, out *eventspb.Outcome) {
 		q.Waiting = fresh
 	}
 	out.Moved += before - fresh.GetCount()
+}
+
+func (w *writeTxn) discardDead(list *storepb.MessageList, seqs []uint64) {
+	for _, seq := range seqs {
+		if h, _ := w.message(list.GetId(), seq); h != nil {
+			w.discardMessage(list, seq, h)
+		}
+	}
 }
 
 // heads returns the first message of each key that has one.
@@ -176,10 +193,10 @@ func (w *writeTxn) redrive(r *eventspb.Redrive, out *eventspb.Outcome) {
 		h.Attempt = 1
 		h.Lost = 0
 		h.Crashes = 0
+		h.WaitedMs = 0
 		h.Reason = ""
 		h.AcceptedMs = w.state.GetClockMs()
-		q.Last = w.next(q.GetLast())
-		w.addMessage(q.GetWaiting(), q.GetLast(), h, append(w.withHeader(h, len(msg)), msg...))
+		w.addLive(r.GetQueue(), q, h, append(w.withHeader(h, len(msg)), msg...))
 		out.Moved++
 	}
 }

@@ -73,6 +73,7 @@ func (v *view) stored(queue string, seq uint64, value []byte) *eventspb.Stored {
 	return &eventspb.Stored{
 		Queue: queue, Seq: seq, Attempt: h.GetAttempt(), Message: msg, Position: h.GetPosition(),
 		AcceptedMs: h.GetAcceptedMs(), DueMs: h.GetDueMs(), Reason: h.GetReason(), Lost: h.GetLost(), Crashes: h.GetCrashes(), FailedOn: h.GetFailedOn(),
+		GroupId: h.GetGroup(), Priority: h.GetPriority(), ReplaceKey: h.GetReplaceKey(), WaitedMs: h.GetWaitedMs(),
 	}
 }
 
@@ -90,30 +91,33 @@ func (st *Store) Message(queue string, seq uint64) (found *eventspb.Stored, err 
 // Find returns the message with the given ID from any queue whose name starts with
 // prefix, or nil. It prefers live messages to dead letters.
 func (st *Store) Find(prefix, id string) (found *eventspb.Stored, err error) {
-	err = st.read(func(v *view) {
-		named := text(nil, id)
-		v.each(ids, named, nil, func(key, _ []byte) bool {
-			list, rest := cutNumber(key[len(named):])
-			seq, _ := cutNumber(rest)
-			owner := &storepb.Owner{}
-			value := v.get(messages, seqKey(list, seq))
-			// A list without an owner was purged or dropped.
-			if value == nil || !v.read(owners, number(nil, list), owner) {
-				return true
-			}
-			if !strings.HasPrefix(owner.GetQueue(), prefix) {
-				return true
-			}
-			if found == nil || !owner.GetDead() {
-				found = v.stored(owner.GetQueue(), seq, value)
-				if owner.GetDead() {
-					found.State = eventspb.State_STATE_DEAD
-				}
-			}
-			return owner.GetDead()
-		})
-	})
+	err = st.read(func(v *view) { found = v.find(prefix, id) })
 	return found, err
+}
+
+func (v *view) find(prefix, id string) (found *eventspb.Stored) {
+	named := text(nil, id)
+	v.each(ids, named, nil, func(key, _ []byte) bool {
+		list, rest := cutNumber(key[len(named):])
+		seq, _ := cutNumber(rest)
+		owner := &storepb.Owner{}
+		value := v.get(messages, seqKey(list, seq))
+		// A list without an owner was purged or dropped.
+		if value == nil || !v.read(owners, number(nil, list), owner) {
+			return true
+		}
+		if !strings.HasPrefix(owner.GetQueue(), prefix) {
+			return true
+		}
+		if found == nil || !owner.GetDead() {
+			found = v.stored(owner.GetQueue(), seq, value)
+			if owner.GetDead() {
+				found.State = eventspb.State_STATE_DEAD
+			}
+		}
+		return owner.GetDead()
+	})
+	return found
 }
 
 // Head returns the sequence number of the first live message with the given key. A
@@ -252,36 +256,6 @@ func (st *Store) Failing(nowMs int64) (found map[string]*eventspb.Failing, trunc
 		}
 	})
 	return found, truncated, err
-}
-
-// Browse lists messages of a queue, or finds one by its id.
-func (st *Store) Browse(req *eventspb.BrowseRequest) (*eventspb.BrowseResponse, error) {
-	if req.GetId() != "" {
-		found, err := st.Find(req.GetPrefix(), req.GetId())
-		if found == nil || err != nil {
-			return &eventspb.BrowseResponse{}, err
-		}
-		return &eventspb.BrowseResponse{Messages: []*eventspb.Stored{found}}, nil
-	}
-	res := &eventspb.BrowseResponse{}
-	page := newPage(req.GetMax())
-	err := st.read(func(v *view) {
-		list := v.queue(req.GetQueue()).GetWaiting()
-		if req.GetDead() {
-			list = v.queue(req.GetQueue()).GetDead()
-		}
-		for s := range v.messagesAfter(req.GetQueue(), list, req.GetAfter()) {
-			if req.GetDead() {
-				s.State = eventspb.State_STATE_DEAD
-			}
-			res.More = !page.add(proto.Size(s))
-			if res.More {
-				return
-			}
-			res.Messages = append(res.Messages, s)
-		}
-	})
-	return res, err
 }
 
 // Inspect describes the queues and streams whose names start with prefix. It reports

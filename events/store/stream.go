@@ -93,8 +93,7 @@ func (w *writeTxn) feed(f *eventspb.Feed) uint64 {
 		h.Position = p
 		h.AcceptedUnixMs = min(h.GetAcceptedUnixMs(), w.wallMs)
 		w.retainRecord(s.GetId(), p)
-		q.Last = w.next(q.GetLast())
-		w.addMessage(q.GetWaiting(), q.GetLast(), h, w.withHeader(h, 0))
+		w.addLive(f.GetQueue(), q, h, w.withHeader(h, 0))
 		added++
 	}
 	w.put(cursors, key, number(nil, f.GetTo()))

@@ -25,7 +25,7 @@ func (st *Store) Garbage() (first, last uint64, err error) {
 	return first, last, err
 }
 
-// expire removes expired items and dedup entries.
+// expire removes expired items, dedup entries and groups.
 func (w *writeTxn) expire() {
 	var gone [][]byte
 	now := number(nil, uint64(w.state.GetClockMs())+1)
@@ -42,6 +42,9 @@ func (w *writeTxn) expire() {
 		case len(rest) == 0:
 		case rest[0] == expiresItem:
 			w.expireItem(rest[1:])
+		case rest[0] == expiresGroup:
+			id, _ := cutNumber(rest[1:])
+			w.reviewGroup(id)
 		default:
 			w.remove(dedups, rest[1:])
 		}
@@ -133,8 +136,7 @@ func (w *writeTxn) sweepList(id uint64) (done bool) {
 	for _, key := range keys {
 		seq, _ := cutNumber(key[8:])
 		if h, _ := w.message(id, seq); h != nil {
-			w.removeMessage(list, seq, h)
-			w.releasePayload(h)
+			w.discardMessage(list, seq, h)
 		}
 	}
 	return len(keys) < w.bounds.sweep

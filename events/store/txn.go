@@ -16,6 +16,7 @@ func (w *writeTxn) entry(e Entry) []*eventspb.TxnResult {
 		w.bounds = completeBounds(txn.GetBounds())
 		if i == 0 {
 			w.cause = nil // expiry has no caller
+			w.out = &eventspb.Outcome{}
 			w.expire()
 			w.sweep()
 		}
@@ -49,6 +50,8 @@ func (w *writeTxn) run(txn *eventspb.Txn) *eventspb.Outcome {
 		return &eventspb.Outcome{Receipts: all}
 	}
 	out := &eventspb.Outcome{}
+	w.out = out
+	clear(w.arrived)
 	w.cause = txn.GetCause()
 	w.skip(txn.GetSkipTo())
 	for i, s := range txn.GetSettles() {
@@ -59,7 +62,7 @@ func (w *writeTxn) run(txn *eventspb.Txn) *eventspb.Outcome {
 		out.Revision = w.state.GetRevision()
 	}
 	for _, p := range txn.GetPuts() {
-		w.putItem(p)
+		w.putItem(p, nil)
 	}
 	for _, r := range txn.GetDeletes() {
 		w.deleteItem(r)

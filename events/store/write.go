@@ -27,6 +27,11 @@ type writeTxn struct {
 	sum         uint64   // of all seals outside meta
 	state       *storepb.State
 	descriptors map[descriptorKey]*descriptor
+	// groups holds the groups that the current entry has changed, by ID.
+	groups map[uint64]*storepb.Group
+	// out is the outcome of the current Txn, and arrived holds the lines in its Arrivals.
+	out     *eventspb.Outcome
+	arrived map[arrival]bool
 	// wallMs is the wall-clock time of the current Txn.
 	wallMs int64
 	// bounds holds the limits of the current Txn.
@@ -57,6 +62,8 @@ type descriptor struct {
 // begin loads the state.
 func begin(tx *bbolt.Tx, path string) *writeTxn {
 	d := &writeTxn{view: view{tx: tx, path: path}, changes: newChanges(), descriptors: make(map[descriptorKey]*descriptor)}
+	d.groups = map[uint64]*storepb.Group{}
+	d.arrived = map[arrival]bool{}
 	for b := range bucketCount {
 		d.boltCursor(b).Bucket().FillPercent = b.fill()
 	}
@@ -109,6 +116,7 @@ func (w *writeTxn) flush() error {
 		}
 		h.changed = false
 	}
+	w.flushGroups()
 	w.write(meta, stateKey, w.state)
 	w.put(meta, []byte(sumKey), number(nil, w.sum))
 	return w.err

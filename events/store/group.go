@@ -1,0 +1,228 @@
+package store
+
+import (
+	"slices"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/store/storepb"
+)
+
+// A group's record is written in the transactions that move its messages, so its counts are exact. Everything
+// else refers to it by an ID. IDs ascend, as do the turns, so serving many groups writes to few pages.
+
+// groupRetentionMs is how long a group keeps the counts of ended messages after its last one. It is part of the log's format.
+const groupRetentionMs = 24 * 60 * 60 * 1000
+
+// scopeOf returns the keyspace whose ID scopes the group names of a queue or a keyspace. It is dropped with its app.
+func scopeOf(name string) string {
+	_, app, _, _ := events.Split(name) // malformed names share a scope
+	return events.Name(events.KindResult, app, "")
+}
+
+// groupID returns the ID of a group in the app of a queue or a keyspace, or 0.
+func (v *view) groupID(in, name string) uint64 {
+	id, _ := cutNumber(v.get(groupNames, scopedKey(v.keyspace(scopeOf(in)).GetId(), name)))
+	return id
+}
+
+// openGroup is like groupID, but creates the group if necessary. It returns 0 for an empty name.
+func (w *writeTxn) openGroup(in, name string) uint64 {
+	if name == "" {
+		return 0
+	}
+	scope := w.findKeyspace(scopeOf(in))
+	if scope == nil {
+		scope = w.keyspace(scopeOf(in))
+	}
+	key := scopedKey(scope.GetId(), name)
+	id, _ := cutNumber(w.get(groupNames, key))
+	if id == 0 {
+		id = w.newID()
+		w.put(groupNames, key, number(nil, id))
+		w.groups[id] = &storepb.Group{Scope: scope.GetId(), Name: name}
+		w.reviewGroupAt(id, w.after(groupRetentionMs))
+	}
+	return id
+}
+
+// group returns a group for modification.
+func (w *writeTxn) group(id uint64) *storepb.Group {
+	g := w.groups[id]
+	if g == nil {
+		g = &storepb.Group{}
+		w.read(groups, number(nil, id), g)
+		w.groups[id] = g
+	}
+	return g
+}
+
+// flushGroups writes the groups that an entry has changed.
+func (w *writeTxn) flushGroups() {
+	if len(w.groups) == 0 {
+		return
+	}
+	for id, g := range w.groups {
+		w.write(groups, number(nil, id), g)
+	}
+	w.groups = map[uint64]*storepb.Group{}
+}
+
+func shareOf(g *storepb.Group, list uint64) *storepb.Share {
+	for _, s := range g.GetShares() {
+		if s.GetList() == list {
+			return s
+		}
+	}
+	return nil
+}
+
+// addToGroup counts a message that enters a list. id may be 0.
+func (w *writeTxn) addToGroup(id, list uint64) {
+	if id == 0 {
+		return
+	}
+	g := w.group(id)
+	share := shareOf(g, list)
+	if share == nil {
+		owner := &storepb.Owner{}
+		w.read(owners, number(nil, list), owner)
+		share = &storepb.Share{List: list, Dead: owner.GetDead()}
+		g.Shares = append(g.Shares, share)
+	}
+	share.Count++
+}
+
+// removeFromGroup undoes addToGroup.
+func (w *writeTxn) removeFromGroup(id, list uint64) {
+	if id == 0 {
+		return
+	}
+	g := w.group(id)
+	share := shareOf(g, list)
+	share.Count--
+	if !share.GetDead() {
+		g.DeadlineMs = w.after(groupRetentionMs)
+	}
+	if share.GetCount() > 0 {
+		return
+	}
+	g.Shares = slices.DeleteFunc(g.Shares, func(s *storepb.Share) bool { return s == share })
+	if !share.GetDead() {
+		w.out.Drained = append(w.out.Drained, id)
+	}
+}
+
+// countEnding counts a message that has left for good. id may be 0.
+func (w *writeTxn) countEnding(id uint64, ending eventspb.Ending) {
+	if id == 0 {
+		return
+	}
+	switch g := w.group(id); ending {
+	case eventspb.Ending_ENDING_FAILED:
+		g.Failed++
+	case eventspb.Ending_ENDING_CANCELLED:
+		g.Cancelled++
+	case eventspb.Ending_ENDING_SUCCEEDED:
+		g.Succeeded++
+	}
+}
+
+// discardMessage removes a message that no consumer has settled. A dead letter stays failed in its group, and any other is cancelled.
+func (w *writeTxn) discardMessage(list *storepb.MessageList, seq uint64, h *storepb.Header) {
+	ending := eventspb.Ending_ENDING_CANCELLED
+	if id := h.GetGroup(); id != 0 && shareOf(w.group(id), list.GetId()).GetDead() {
+		ending = eventspb.Ending_ENDING_FAILED
+	}
+	w.removeMessage(list, seq, h)
+	w.releasePayload(h)
+	w.countEnding(h.GetGroup(), ending)
+}
+
+// reviewGroupAt schedules reviewGroup. A group always has one such entry, which its messages need not move.
+func (w *writeTxn) reviewGroupAt(id uint64, ms int64) {
+	w.put(expiry, expiryKey(ms, expiresGroup, number(nil, id)), emptyValue)
+}
+
+// reviewGroup ends a group's counts once their time is over, and deletes it once nothing refers to it.
+func (w *writeTxn) reviewGroup(id uint64) {
+	g := w.group(id)
+	live := slices.ContainsFunc(g.GetShares(), func(s *storepb.Share) bool { return !s.GetDead() })
+	switch {
+	case live:
+		w.reviewGroupAt(id, w.after(groupRetentionMs))
+	case g.GetDeadlineMs() > w.state.GetClockMs():
+		w.reviewGroupAt(id, g.GetDeadlineMs())
+	case len(g.GetShares()) > 0 || g.GetItems() > 0:
+		g.Succeeded, g.Failed, g.Cancelled = 0, 0, 0
+		w.reviewGroupAt(id, w.after(groupRetentionMs))
+	default:
+		delete(w.groups, id)
+		w.remove(groups, number(nil, id))
+		w.remove(groupNames, scopedKey(g.GetScope(), g.GetName()))
+	}
+}
+
+func groupItemKey(group, keyspace uint64, key string) []byte {
+	return append(number(make([]byte, 0, len(key)+16), group, keyspace), key...)
+}
+
+// listItem lists an item under a group, unless that is 0.
+func (w *writeTxn) listItem(group, keyspace uint64, key string) {
+	if group != 0 {
+		w.put(groupItems, groupItemKey(group, keyspace, key), emptyValue)
+		w.group(group).Items++
+	}
+}
+
+func (w *writeTxn) unlistItem(group, keyspace uint64, key string) {
+	if group != 0 {
+		w.remove(groupItems, groupItemKey(group, keyspace, key))
+		w.group(group).Items--
+	}
+}
+
+// eachItemOfGroup is eachItem for RangeRequest.group.
+func (v *view) eachItemOfGroup(keyspace uint64, req *eventspb.RangeRequest, f func(*eventspb.Item) bool) {
+	group := v.groupID(req.GetKeyspace(), req.GetGroup())
+	prefix := groupItemKey(group, keyspace, "")
+	v.each(groupItems, prefix, append(groupItemKey(group, keyspace, req.GetAfter()), 0), func(key, _ []byte) bool {
+		return f(v.item(keyspace, string(key[len(prefix):])).GetItem())
+	})
+}
+
+// Group returns the ID and the counts of an app's group. The ID is 0 if there is none. It reports leased
+// messages as waiting, which the leader corrects.
+func (st *Store) Group(app, name string) (id uint64, info *eventspb.GroupInfo, err error) {
+	info = &eventspb.GroupInfo{}
+	err = st.read(func(v *view) {
+		id = v.groupID(events.Name(events.KindResult, app, ""), name)
+		g := &storepb.Group{}
+		v.read(groups, number(nil, id), g)
+		info.Succeeded, info.Failed, info.Cancelled = g.GetSucceeded(), g.GetFailed(), g.GetCancelled()
+		for _, share := range g.GetShares() {
+			owner := &storepb.Owner{}
+			exists := v.read(owners, number(nil, share.GetList()), owner)
+			switch {
+			case share.GetDead():
+				info.Failed += share.GetCount()
+			case exists:
+				info.Waiting += share.GetCount()
+			default: // the list was purged or dropped, and its sweep will count the same
+				info.Cancelled += share.GetCount()
+			}
+			if exists {
+				info.Queues = append(info.Queues, owner.GetQueue())
+			}
+		}
+	})
+	slices.Sort(info.Queues)
+	info.Queues = slices.Compact(info.Queues)
+	return id, info, err
+}
+
+// LastID returns a number that the IDs of all later groups exceed.
+func (st *Store) LastID() (id uint64, err error) {
+	err = st.read(func(v *view) { id = v.state().GetLastId() })
+	return id, err
+}
