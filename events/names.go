@@ -42,6 +42,10 @@ const (
 const (
 	// KindResult holds the results of asynchronous calls, by request ID.
 	KindResult Kind = "result"
+	// KindProgress holds what the handlers of asynchronous calls have reported, by request ID.
+	KindProgress Kind = "progress"
+	// KindMap holds what each map has reported of its run, by its group.
+	KindMap Kind = "map"
 	// KindLog holds the last log lines of the events and asynchronous calls that have failed for good.
 	KindLog Kind = "log"
 	// KindLastRun holds the position of each trigger that creates its own events, by its name.
@@ -123,7 +127,9 @@ const (
 	// DedupWindow is how long an Append's Dedup is remembered.
 	DedupWindow = 10 * time.Minute
 	// MaxDelay limits how long a sender can delay a message.
-	MaxDelay = 7 * 24 * time.Hour
+	MaxDelay = 366 * 24 * time.Hour
+	// MaxVersionDelay replaces it for a call that names a version by number, which later deploys may delete.
+	MaxVersionDelay = 7 * 24 * time.Hour
 	// MaxWait limits how long one Lease or Read call waits.
 	MaxWait = 30 * time.Second
 )

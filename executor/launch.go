@@ -120,6 +120,8 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 			parent := in.log.Lineage(call.RequestID)
 			call.Depth = parent.Depth
 			call.Backlog = parent.Backlog
+			call.Queue = parent.Queue
+			call.RequestID = cmp.Or(parent.RequestID, call.RequestID)
 			return l.host(ctx, guest, call)
 		}
 	}

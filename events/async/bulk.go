@@ -23,8 +23,8 @@ var errDurable = errdefs.New(errdefs.ErrInvalid, "a durable function takes one c
 const maxBulkBytes = events.MaxTxnBytes - 8<<10
 
 // AcceptAll stores calls in one transaction. They must have the same function and qualifier, and inline payloads.
-// refused[i] is set if calls[i] is at fault itself, and the others are stored without it. Within events.DedupWindow,
-// another request with the same key adds nothing. calls must not be empty, and their Dedup is ignored.
+// refused[i] is set if calls[i] is at fault itself, and the others are stored without it. A duplicate gets the RequestID of its
+// original. Within events.DedupWindow, another request with the same key adds nothing. calls must not be empty.
 func (c *Calls) AcceptAll(ctx context.Context, key string, calls []*dispatch.Submission) (refused []error, _ error) {
 	first := calls[0]
 	if err := c.checkFunction(ctx, first); err != nil {
@@ -40,6 +40,7 @@ func (c *Calls) AcceptAll(ctx context.Context, key string, calls []*dispatch.Sub
 	txn := &eventspb.Txn{Dedup: fmt.Sprintf("%s/%.16x", queue, sha256.Sum256([]byte(key)))}
 	refused = make([]error, len(calls))
 	size := 0
+	var stored []*dispatch.Submission
 	for i, call := range calls {
 		if err := c.bindObjects(ctx, call); err != nil {
 			return nil, err
@@ -49,21 +50,37 @@ func (c *Calls) AcceptAll(ctx context.Context, key string, calls []*dispatch.Sub
 		if refused[i], err = c.checkMessage(ctx, first.App, rule, m); err != nil {
 			return nil, err
 		}
+		if refused[i] == nil {
+			refused[i] = checkDelay(call)
+		}
 		if refused[i] != nil {
 			continue
 		}
-		next := &eventspb.Append{Queue: queue, Message: events.Encode(m)}
+		next, err := c.appendOf(call, m)
+		if err != nil {
+			return nil, err
+		}
 		size += proto.Size(next)
 		if size > maxBulkBytes {
 			return nil, fmt.Errorf("%w: with their attributes, the calls exceed %d bytes; submit fewer at once", frame.ErrTooLarge, maxBulkBytes)
 		}
 		txn.Appends = append(txn.Appends, next)
+		stored = append(stored, call)
 	}
 	if len(txn.GetAppends()) == 0 {
 		return refused, nil
 	}
-	if _, err := c.cfg.Store.Commit(ctx, txn); err != nil {
+	out, err := c.cfg.Store.Commit(ctx, txn)
+	if err != nil {
 		return nil, fmt.Errorf("accept calls of %s/%s: %w", first.App, first.Function, err)
+	}
+	if len(out.GetReceipts()) != len(stored) {
+		return nil, errdefs.New(errdefs.ErrConflict, "an earlier request had this key and other calls; give each request a key of its own")
+	}
+	for i, r := range out.GetReceipts() {
+		// All receipts of a repeated request are duplicates, so only the ID tells which calls had one before.
+		stored[i].Duplicate = r.GetId() != stored[i].RequestID
+		stored[i].RequestID = r.GetId()
 	}
 	return refused, nil
 }

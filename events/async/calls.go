@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strconv"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/blob"
@@ -29,6 +30,8 @@ type Store interface {
 	events.Store
 	// GetMany reads items at once, with an empty Item for a missing one. It returns only the first ones if they are large.
 	GetMany(ctx context.Context, names []*eventspb.ItemName) ([]*eventspb.Item, error)
+	// Await blocks until the message that req names by its ID is not live, or until req's limits end the wait.
+	Await(ctx context.Context, req *eventspb.BrowseRequest) error
 	// Announce describes a queue, or returns nil if it does not exist. upcoming may be nil.
 	Announce(ctx context.Context, queue string, upcoming *eventspb.Upcoming) (*eventspb.QueueInfo, error)
 }
@@ -77,13 +80,13 @@ const freshTimeout = time.Second
 
 // Accept stores a call on a majority of replicas and returns its ID. For a duplicate
 // Dedup key it returns the original call's ID. It returns plugins.ErrNotFound for an
-// unknown function. Accept does not retain call.
+// unknown function. Accept does not retain call, whose options must be within the API's limits.
 func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id string, err error) {
 	if err := c.cfg.View().App(state.AppName(call.App)).CheckBody(len(call.Body)); err != nil {
 		return "", fmt.Errorf("%w: %w", frame.ErrTooLarge, err)
 	}
-	if call.Delay < 0 || call.Delay > events.MaxDelay {
-		return "", errdefs.New(errdefs.ErrInvalid, fmt.Sprintf("a delay must be between 0 and %v, not %v", events.MaxDelay, call.Delay))
+	if err := checkDelay(call); err != nil {
+		return "", err
 	}
 	if err := c.checkFunction(ctx, call); err != nil {
 		return "", err
@@ -92,6 +95,9 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id strin
 	_, durable := c.cfg.View().Durable(state.AppName(call.App), state.FunctionName(call.Function), call.Qualifier)
 	if durable && call.To != nil {
 		return "", errdefs.New(errdefs.ErrInvalid, "a durable function cannot store its response in a bucket")
+	}
+	if durable && call.OrderKey != "" && call.OrderKey != call.Key { // the key of a function's submit also routes, and then does only that
+		return "", errdefs.New(errdefs.ErrInvalid, "a durable function takes no ordering key, because its executions run side by side")
 	}
 	if err := c.bindObjects(ctx, call); err != nil {
 		return "", err
@@ -102,7 +108,8 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id strin
 			return "", err
 		}
 	}
-	if durable && call.Execution == "" && call.Dedup != "" && call.Dedup != "id:"+call.RequestID {
+	deduplicated := call.Dedup != "" && call.Dedup != "id:"+call.RequestID && !call.Replace
+	if durable && call.Execution == "" && deduplicated {
 		call.Execution = dispatch.ExecutionName(call.Dedup, nil)
 	}
 	m := call.Message(c.cfg.Clock.Now())
@@ -118,7 +125,7 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id strin
 			return "", fmt.Errorf("%w: %w", ErrRefused, invalid)
 		}
 	}
-	waits := call.Delay > 0 || c.hasRate(call)
+	waits := call.Delay > 0 || call.Replace || c.hasRate(call)
 	if durable && c.cfg.Invoke != nil && !waits {
 		return call.RequestID, c.startExecution(ctx, call)
 	}
@@ -138,14 +145,37 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id strin
 		m.Blob = digest
 		m.BlobBytes = size
 	}
-	receipts, err := c.cfg.Log.Append(ctx, &eventspb.Append{
-		Queue: queue, Message: events.Encode(m), Dedup: call.Dedup, DelayMs: call.Delay.Milliseconds(), Transient: m.GetBlobBytes() > 0,
-	})
+	next, err := c.appendOf(call, m)
+	if err != nil {
+		return "", err
+	}
+	receipts, err := c.cfg.Log.Append(ctx, next)
 	if err != nil {
 		return "", fmt.Errorf("accept call of %s/%s: %w", call.App, call.Function, err)
 	}
 	call.Duplicate = receipts[0].GetDuplicate()
 	return receipts[0].GetId(), nil
+}
+
+// checkDelay applies the limit of a call that names its version by number.
+func checkDelay(call *dispatch.Submission) error {
+	if _, err := strconv.ParseUint(call.Qualifier, 10, 64); err != nil || call.Delay <= events.MaxVersionDelay {
+		return nil
+	}
+	return errdefs.New(errdefs.ErrInvalid, fmt.Sprintf(
+		"a call of version %s can be delayed by at most seven days, because later deploys may delete that version; name an alias instead", call.Qualifier))
+}
+
+// appendOf returns the append that stores a call's message in its function's queue.
+func (c *Calls) appendOf(call *dispatch.Submission, m *eventspb.Message) (a *eventspb.Append, err error) {
+	a = &eventspb.Append{
+		Queue: events.Name(events.KindAsync, call.App, call.Function), Message: events.Encode(m),
+		Dedup: call.Dedup, DelayMs: call.Delay.Milliseconds(), Transient: m.GetBlobBytes() > 0,
+	}
+	if call.Replace {
+		a.Replace, err = call.Replacement(c.cfg.Clock.Now())
+	}
+	return a, err
 }
 
 // startExecution bypasses the queue, so that the caller learns the execution or the reason for its refusal.

@@ -19,7 +19,7 @@ const searchesAtOnce = 16
 // found. It returns fewer if their results are large, but at least one. ids must not be empty.
 //
 // Finished calls take one read together. Each unfinished call takes a search, so Lookup finds those
-// only on request.
+// only on request. A failed one takes a search too, because it may have been redriven.
 func (c *Calls) Lookup(ctx context.Context, app string, ids []string, unfinished bool) ([]*Status, error) {
 	found := make([]*Status, len(ids))
 	// The queues come first. A call that leaves its queue meanwhile has a result by the time of the read.
@@ -32,8 +32,9 @@ func (c *Calls) Lookup(ctx context.Context, app string, ids []string, unfinished
 	if err != nil {
 		return nil, err
 	}
+	var failed []int
 	for i, item := range items {
-		if len(item.GetValue()) == 0 {
+		if len(item.GetValue()) == 0 || found[i].Live() {
 			continue
 		}
 		r, err := dispatch.ReadResult(item)
@@ -41,8 +42,27 @@ func (c *Calls) Lookup(ctx context.Context, app string, ids []string, unfinished
 			return nil, err
 		}
 		found[i] = &Status{ID: ids[i], Result: *r}
+		if r.Status == dispatch.StatusFailed && !unfinished {
+			failed = append(failed, i)
+		}
 	}
-	return found[:len(items)], nil
+	return found[:len(items)], c.dropRedriven(ctx, app, found, failed)
+}
+
+// dropRedriven sets found[i] to nil for each i in failed whose call waits or runs again.
+func (c *Calls) dropRedriven(ctx context.Context, app string, found []*Status, failed []int) error {
+	ids := make([]string, len(failed))
+	for n, i := range failed {
+		ids[n] = found[i].ID
+	}
+	queued := make([]*Status, len(ids))
+	err := c.findQueued(ctx, app, ids, queued)
+	for n, i := range failed {
+		if queued[n].Live() {
+			found[i] = nil
+		}
+	}
+	return err
 }
 
 // results returns the stored results of the first calls, with an empty item for a missing one.

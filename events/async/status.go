@@ -2,6 +2,7 @@ package async
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/asserted"
+	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // The states of an unfinished call. Package dispatch defines the final states.
@@ -23,48 +25,68 @@ const (
 	StatusRunning = "running"
 )
 
-// Status describes a call's progress.
+// Status is a call's present state.
 type Status struct {
 	ID string
 	dispatch.Result
 	// Next is the time of a delayed call's next attempt.
 	Next time.Time
+	// Progress is what the handler has reported last. Only [Calls.Status] and [Calls.Wait] set it.
+	Progress json.RawMessage
 
 	stored *eventspb.Stored // nil if the call has a result
+	// revision is that of the result under the call's ID, or 0. For a live call, that result is from before a redrive.
+	revision uint64
+}
+
+// Live reports whether the call waits or runs. s may be nil.
+func (s *Status) Live() bool {
+	return s != nil && (s.Status == StatusWaiting || s.Status == StatusRunning)
 }
 
 // Status looks up a call by ID. It returns events.ErrNotFound if the call is unknown or
 // its result has expired.
 func (c *Calls) Status(ctx context.Context, app, id string) (*Status, error) {
-	// A call can finish between the two lookups, so try twice.
-	for try := range 2 {
-		item, err := c.cfg.Store.Get(ctx, dispatch.ResultKeyspace(app), id)
+	// The queue comes first. A live call overrides the result of its earlier failure, and one that
+	// has left the queue has its result by the time of the read.
+	s, err := c.queued(ctx, app, id)
+	if err != nil {
+		return nil, err
+	}
+	items, err := c.cfg.Store.GetMany(ctx, []*eventspb.ItemName{{Keyspace: dispatch.ResultKeyspace(app), Key: id}, {Keyspace: progressKeyspace(app), Key: id}})
+	if err != nil {
+		return nil, fmt.Errorf("find result of %s: %w", id, err)
+	}
+	result, progress := items[0], items[1]       // both are small
+	if len(result.GetValue()) > 0 && !s.Live() { // of a dead letter, the result says more
+		r, err := dispatch.ReadResult(result)
 		if err != nil {
-			return nil, fmt.Errorf("find result of %s: %w", id, err)
+			return nil, err
 		}
-		if item != nil {
-			r, err := dispatch.ReadResult(item)
-			if err != nil {
-				return nil, err
-			}
-			return &Status{ID: id, Result: *r}, nil
+		s = &Status{ID: id, Result: *r}
+	}
+	if s == nil {
+		return nil, fmt.Errorf("call %s: %w", id, events.ErrNotFound)
+	}
+	s.revision = result.GetRevision()
+	s.Progress = progress.GetValue()
+	return s, nil
+}
+
+// queued returns the status of a call that is in a queue or among its dead letters, or nil.
+func (c *Calls) queued(ctx context.Context, app, id string) (*Status, error) {
+	for _, req := range searches(app, id) {
+		found, err := c.cfg.Inspector.Browse(ctx, req)
+		if err != nil && !errors.Is(err, events.ErrNotFound) {
+			return nil, fmt.Errorf("find call %s: %w", id, err)
 		}
-		for _, req := range searches(app, id) {
-			found, err := c.cfg.Inspector.Browse(ctx, req)
-			if err != nil && !errors.Is(err, events.ErrNotFound) {
-				return nil, fmt.Errorf("find call %s: %w", id, err)
-			}
-			for _, m := range found.GetMessages() {
-				// A dead letter usually has a result, which says more.
-				s, ok := c.statusOf(app, m)
-				matches := ok && s.ID == id
-				if matches && (try > 0 || s.Status != dispatch.StatusFailed) {
-					return s, nil
-				}
+		for _, m := range found.GetMessages() {
+			if s, ok := c.statusOf(app, m); ok && s.ID == id {
+				return s, nil
 			}
 		}
 	}
-	return nil, fmt.Errorf("call %s: %w", id, events.ErrNotFound)
+	return nil, nil
 }
 
 // searches returns where to look for an unfinished call. See [dispatch.CallID].
@@ -103,8 +125,9 @@ func (c *Calls) statusOf(app string, m *eventspb.Stored) (*Status, bool) {
 	}
 	s := &Status{ID: dispatch.CallID(m.GetQueue(), m.GetMessage().GetId()), stored: m, Result: dispatch.Result{
 		Function: rule.Function, Job: rule.Job, Status: StatusWaiting, Attempts: m.GetAttempt() - m.GetLost() - 1, LostNodes: m.GetLost(),
-		Accepted: time.UnixMilli(m.GetMessage().GetTimeUnixMs()).UTC(), Reason: m.GetReason(),
+		Reason: m.GetReason(),
 	}}
+	s.Describe(m.GetMessage())
 	switch m.GetState() {
 	case eventspb.State_STATE_LEASED:
 		s.Status = StatusRunning
@@ -163,8 +186,18 @@ func (c *Calls) Cancel(ctx context.Context, app, id string) (overlaps bool, _ er
 	if err != nil {
 		return false, err
 	}
-	if s.Status != StatusWaiting && s.Status != StatusRunning {
+	if !s.Live() {
 		return false, fmt.Errorf("call %s has already finished: %w", id, events.ErrNotFound)
+	}
+	if s.Status == StatusWaiting {
+		removed, err := c.remove(ctx, app, s)
+		if _, ended := errors.AsType[*events.ConditionError](err); ended {
+			return c.Cancel(ctx, app, id)
+		}
+		// A full disk takes no result, but the leader can still remove the call.
+		if removed || err != nil && !errors.Is(err, errdefs.ErrDiskFull) {
+			return false, err
+		}
 	}
 	found, err := c.cfg.Inspector.Cancel(ctx, s.stored.GetQueue(), s.stored.GetMessage().GetId())
 	if err != nil {
@@ -197,4 +230,22 @@ func (c *Calls) Cancel(ctx context.Context, app, id string) (overlaps bool, _ er
 		return false, fmt.Errorf("record cancellation of %s: %w", id, err)
 	}
 	return overlaps, nil
+}
+
+// remove takes a waiting call from its queue and records it as cancelled, both at once, so that the call always has a
+// status. It reports false if the call has just begun, and returns an *events.ConditionError if it has just ended.
+func (c *Calls) remove(ctx context.Context, app string, s *Status) (removed bool, _ error) {
+	put, err := dispatch.Cancelled(&dispatch.Rule{App: app, Function: s.Function, Job: s.Job}, s.stored, c.cfg.Clock.Now())
+	if err != nil {
+		return false, err
+	}
+	out, err := c.cfg.Store.Commit(events.WithoutQuota(ctx), &eventspb.Txn{
+		Conditions: []*eventspb.Condition{{Keyspace: put.GetKeyspace(), Key: put.GetKey(), Test: &eventspb.Condition_Revision{Revision: s.revision}}},
+		Puts:       []*eventspb.Put{put},
+		Purges:     []*eventspb.Purge{{Queue: s.stored.GetQueue(), Seqs: []uint64{s.stored.GetSeq()}}},
+	})
+	if err != nil {
+		return false, fmt.Errorf("cancel call %s: %w", s.ID, err)
+	}
+	return out.GetMoved() > 0, nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/rpcwait"
 )
 
@@ -66,8 +67,21 @@ func (c *Client) Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outco
 	return out, nil
 }
 
-// commit sends a transaction and stops tracking the leases that it settled.
+// commit sends a transaction. If that may add a message's successor, it tries that first.
 func (c *Client) commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error) {
+	if next := events.AsSuccessor(ctx, txn); next != nil {
+		out, err := c.send(ctx, next)
+		_, taken := errors.AsType[*events.ConditionError](err)
+		upgrading := errors.Is(err, errdefs.ErrConflict) // some nodes know no successors
+		if !taken && !upgrading {
+			return out, err
+		}
+	}
+	return c.send(ctx, txn)
+}
+
+// send sends a transaction and stops tracking the leases that it settled.
+func (c *Client) send(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error) {
 	if len(txn.GetFeeds())+len(txn.GetTrims()) > 0 {
 		return nil, fmt.Errorf("%w: only the leader may feed or trim", events.ErrInvalid)
 	}

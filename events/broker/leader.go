@@ -64,6 +64,7 @@ type leader struct {
 	timers   timers
 	turns    turns
 	upcoming upcoming
+	watchers watchers
 	// recovered is closed once the nodes have reported their leases from earlier terms.
 	recovered chan struct{}
 	// confirmed is a recent time, on the replicated clock, at which a quorum still followed this leader.
@@ -115,6 +116,7 @@ func (l *leader) onApplied(txns []*eventspb.Txn, results []*eventspb.TxnResult) 
 		}
 		l.timers.observe(txn)
 		l.notifyDrained(txn, results[i].GetOutcome())
+		l.watchers.observe(txn, results[i].GetOutcome())
 		for _, d := range txn.GetDeletes() {
 			l.deletions.notify(d.GetKeyspace() + "/" + d.GetKey())
 		}

@@ -132,7 +132,14 @@ func (s *server) Inspect(ctx context.Context, req *eventspb.InspectRequest) (*ev
 
 // Browse implements eventspb.EventsServer.
 func (s *server) Browse(ctx context.Context, req *eventspb.BrowseRequest) (*eventspb.BrowseResponse, error) {
-	return onLeader(s, func(l *leader) (*eventspb.BrowseResponse, error) { return l.browse(ctx, req) })
+	return onLeader(s, func(l *leader) (*eventspb.BrowseResponse, error) {
+		if req.GetWaitMs() > 0 {
+			if err := l.await(ctx, req); err != nil {
+				return nil, err
+			}
+		}
+		return l.browse(ctx, req)
+	})
 }
 
 // Cancel implements eventspb.EventsServer.

@@ -33,11 +33,15 @@ const (
 	attrSender = "covey-to-sender"
 )
 
-// Submission is a call to be run asynchronously, with its delivery options.
+// Submission is a call to be run asynchronously, with its delivery options. The Group and Priority of its Call are its own too.
 type Submission struct {
 	plugins.Call
 	// Dedup is an optional idempotency key, valid for events.DedupWindow.
 	Dedup string
+	// Replace makes the call take the place of the waiting one with its Dedup, which must be set.
+	Replace bool
+	// OrderKey makes the calls that share it run one at a time, in order. It also routes, unless Key is set.
+	OrderKey string
 	// Once is for a call that must not run later, such as a migration. It gets one attempt, which
 	// must begin within onceMaxAge, and it leaves no dead letter to redrive.
 	Once bool
@@ -69,7 +73,7 @@ func (c *Submission) Message(now time.Time) *eventspb.Message {
 	}
 	m := &eventspb.Message{
 		Id: c.RequestID, ContentType: c.ContentType, Body: c.Body, TimeUnixMs: now.UnixMilli(), Attributes: asserted.Escape(attributes, events.Internal),
-		Input: c.From, Output: c.To,
+		Input: c.From, Output: c.To, Key: c.OrderKey, Group: c.Group, Priority: events.ParsePriority(c.Priority),
 	}
 	if c.Once {
 		m.Attributes[attrOnce] = "true"
@@ -113,17 +117,16 @@ func (b *batch) retryOf(m *eventspb.Message) Retry {
 	if watched && retry.MinBackoff == DefaultRetry().MinBackoff {
 		retry.MinBackoff = watchedBackoff
 	}
-	retry.Patient = retry.Patient && b.leased && !watched && !b.runsOnce(m)
+	if !b.leased || watched || b.runsOnce(m) {
+		retry.Patient = false
+		retry.FreeDelays = false
+	}
 	return retry
 }
 
 // mayRetry reports whether a delivery that has failed with o gets another attempt.
 func (b *batch) mayRetry(t *eventspb.Delivery, o *outcome) bool {
-	crashes := t.GetCrashes()
-	if o.crashed() {
-		crashes++
-	}
-	return b.retryOf(t.GetMessage()).allows(attemptOf(t), crashes)
+	return b.retryOf(t.GetMessage()).mayRetry(t, o)
 }
 
 // Watched reports whether m is a call with [Submission.Watched].
@@ -150,6 +153,8 @@ func (b *batch) callOf(d *eventspb.Delivery) *plugins.Call {
 	call.Trace = attrs[events.AttrTrace]
 	call.Caller = attrs[events.AttrCaller]
 	call.Depth = depthOf(m)
+	call.Group = m.GetGroup()
+	call.Priority = events.PriorityName(m.GetPriority())
 	trigger := rule.Trigger
 	if rule.Payload == nil { // an asynchronous call
 		call.Execution = attrs[attrExecution]

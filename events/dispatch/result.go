@@ -31,6 +31,12 @@ type Result struct {
 	Version  uint64 `json:"version,omitempty"`
 	Status   string `json:"status"`
 	Attempts uint32 `json:"attempts"`
+	// Group, Priority and OrderKey are those of the Submission.
+	Group    string `json:"group,omitempty"`
+	Priority string `json:"priority,omitempty"`
+	OrderKey string `json:"order_key,omitempty"`
+	// ReplacedBy is the ID of the call that has taken the place of a cancelled one.
+	ReplacedBy string `json:"replaced_by,omitempty"`
 	// LostNodes counts the deliveries that ended with the loss of their node. They are not among the attempts.
 	LostNodes uint32    `json:"lost_nodes,omitempty"`
 	Accepted  time.Time `json:"accepted"`
@@ -103,7 +109,20 @@ func ReadResult(item *eventspb.Item) (*Result, error) {
 	if err := json.Unmarshal(item.GetValue(), r); err != nil {
 		return nil, fmt.Errorf("read result %s: %w", item.GetKey(), err)
 	}
+	if m := item.GetRemoved(); m != nil { // one value has served for several calls, and the store has added what differs
+		r.Describe(&eventspb.Message{TimeUnixMs: m.GetTimeUnixMs(), Key: m.GetKey(), Group: m.GetGroup(), Priority: m.GetPriority()})
+		r.Attempts = m.GetAttempt() - m.GetLost() - 1
+		r.LostNodes = m.GetLost()
+	}
 	return r, nil
+}
+
+// Describe sets the fields that come from the call's message.
+func (r *Result) Describe(m *eventspb.Message) {
+	r.Accepted = time.UnixMilli(m.GetTimeUnixMs()).UTC()
+	r.Group = m.GetGroup()
+	r.Priority = events.PriorityName(m.GetPriority())
+	r.OrderKey = m.GetKey()
 }
 
 // Succeeded reports whether a stored result has StatusSucceeded, without decoding the response. item may be empty.
@@ -121,8 +140,9 @@ func resultOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) *Result 
 	m := t.GetMessage()
 	res := &Result{
 		Function: r.Function, Status: StatusFailed, Attempts: o.attempts(t), LostNodes: t.GetLost(), Reason: o.reason, Node: o.node,
-		Accepted: time.UnixMilli(m.GetTimeUnixMs()).UTC(), Finished: now.UTC(),
+		Finished: now.UTC(),
 	}
+	res.Describe(m)
 	if r.Job {
 		res.Job = true
 		res.ExitCode = o.exitCode()
@@ -166,7 +186,19 @@ func Cancelled(r *Rule, m *eventspb.Stored, now time.Time) (*eventspb.Put, error
 	}
 	return &eventspb.Put{
 		Keyspace: ResultKeyspace(r.App), Key: CallID(m.GetQueue(), m.GetMessage().GetId()), Value: value, TtlMs: CancelledRetention.Milliseconds(),
+		Group: res.Group,
 	}, nil
+}
+
+// Replacement returns what makes a call's append replace the waiting calls with its key, and record them as cancelled.
+func (c *Submission) Replacement(now time.Time) (*eventspb.Replace, error) {
+	value, err := json.Marshal(&Result{
+		Function: c.Function, Status: StatusCancelled, Reason: "it was replaced by " + c.RequestID, ReplacedBy: c.RequestID, Finished: now.UTC(),
+	})
+	if err != nil {
+		return nil, fmt.Errorf("encode result: %w", err)
+	}
+	return &eventspb.Replace{Result: &eventspb.Put{Keyspace: ResultKeyspace(c.App), Value: value, TtlMs: CancelledRetention.Milliseconds()}}, nil
 }
 
 // recordOf returns the destination record for a finished message, in AWS Lambda's

@@ -9,6 +9,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
 )
 
 func TestAttemptsDependOnHowACallFails(t *testing.T) {
@@ -75,4 +76,48 @@ func TestDelayDoesNotCountTowardsMaxAge(t *testing.T) {
 			t.Errorf("the result is %+v", r)
 		}
 	})
+}
+
+func TestRequestedDelayUsesNoAttempt(t *testing.T) {
+	later := func(d time.Duration) *plugins.Result {
+		return &plugins.Result{FunctionError: &plugins.FunctionError{Type: "Throttled", RetryAfter: d}}
+	}
+	tooMany := &plugins.Result{Result: frame.Result{Status: 429, Attributes: plugins.Attributes{{Name: "Retry-After", Value: "1"}}}}
+	for name, tc := range map[string]struct {
+		refusal       *plugins.Result
+		free, watched bool
+		calls         int
+		least         time.Duration
+		status        string
+		attempts      uint32
+	}{
+		"a second":            {later(time.Second), true, false, 45, 44 * time.Second, StatusSucceeded, 1},
+		"less than a second":  {later(time.Millisecond), true, false, 45, 44 * time.Second, StatusSucceeded, 1},
+		"a status and header": {tooMany, true, false, 45, 44 * time.Second, StatusSucceeded, 1},
+		"until its maxAge":    {later(25 * time.Minute), true, false, 15, 350 * time.Minute, StatusFailed, 1},
+		"with attempts set":   {later(time.Second), false, false, 3, 2 * time.Second, StatusFailed, 3},
+		"in a map":            {later(time.Second), true, true, 3, 2 * time.Second, StatusFailed, 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(t *testing.T, b *fixture) {
+				b.rule.Retry.FreeDelays = tc.free
+				var times []time.Time
+				b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
+					if times = append(times, time.Now()); len(times) == 45 {
+						return new(plugins.Result), nil
+					}
+					return &plugins.Result{Result: tc.refusal.Result, FunctionError: tc.refusal.FunctionError}, nil
+				}
+				b.call(t, "r1", func(c *Submission) { c.Watched = tc.watched })
+				time.Sleep(7 * time.Hour)
+				synctest.Wait()
+				if took := times[len(times)-1].Sub(times[0]); len(times) != tc.calls || took < tc.least {
+					t.Errorf("%d calls in %v", len(times), took)
+				}
+				if r := b.result(t, "r1"); r.Status != tc.status || r.Attempts != tc.attempts {
+					t.Errorf("the result is %+v", r)
+				}
+			})
+		})
+	}
 }

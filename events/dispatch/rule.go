@@ -97,6 +97,9 @@ type Retry struct {
 	// Patient allows PatientAttempts, of which only Attempts may time out or crash. It does not apply
 	// to a watched call, or to an engine outside the cluster, where an event holds up its partition.
 	Patient bool
+	// FreeDelays means that a delay that the handler asks for uses no attempt, so only MaxAge ends those.
+	// It has the same exceptions as Patient.
+	FreeDelays bool
 	// MinBackoff and MaxBackoff bound the delay after a failure.
 	MinBackoff, MaxBackoff time.Duration
 	// MaxAge ends an event's retries that long after its first delivery, and an asynchronous call

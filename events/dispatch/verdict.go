@@ -67,6 +67,9 @@ func (b *batch) settlements(ctx context.Context) []settlement {
 		if final(c.settle) && (c.moved != nil || b.runsOnce(t.GetMessage())) {
 			c.settle.Verdict = eventspb.Verdict_VERDICT_DONE // the event is elsewhere, or its result records the failure
 		}
+		if c.settle.GetVerdict() == eventspb.Verdict_VERDICT_DONE && t.GetMessage().GetGroup() != "" {
+			c.settle.Ending = o.ending()
+		}
 		if b.rule.Function != "" {
 			c.settle.ExtraCalls = b.began - 1
 		}
@@ -86,16 +89,30 @@ func final(s *eventspb.Settle) bool {
 // maxReason limits the size of a stored failure reason.
 const maxReason = 4 << 10
 
+// storedReason returns the reason as a settlement can hold it. It may come from the function, so it can be huge or invalid UTF-8.
+func (o *outcome) storedReason() string {
+	return strings.ToValidUTF8(o.reason[:min(len(o.reason), maxReason)], "\uFFFD")
+}
+
+// ending returns how a message that is done counts in its group.
+func (o *outcome) ending() eventspb.Ending {
+	switch {
+	case o.kind == cancelled:
+		return eventspb.Ending_ENDING_CANCELLED
+	case o.kind != succeeded, o.dropped:
+		return eventspb.Ending_ENDING_FAILED
+	}
+	return eventspb.Ending_ENDING_SUCCEEDED
+}
+
 // verdict applies the queue's retry policy to an outcome.
 func (b *batch) verdict(t *eventspb.Delivery, o *outcome) *eventspb.Settle {
-	// The reason may come from the function, so it can be huge or invalid UTF-8.
-	reason := strings.ToValidUTF8(o.reason[:min(len(o.reason), maxReason)], "\uFFFD")
+	reason := o.storedReason()
 	s := &eventspb.Settle{Lease: t.GetLease(), Reason: reason, FailedOn: o.node, Crashed: o.crashed()}
 	if o.kind == succeeded || o.crashed() {
 		s.RanUs = o.ran.Microseconds()
 		s.CpuUs = o.cpu.Microseconds()
 	}
-	attempt := attemptOf(t)
 	switch o.kind {
 	case succeeded, cancelled:
 		s.Verdict = eventspb.Verdict_VERDICT_DONE
@@ -126,11 +143,7 @@ func (b *batch) verdict(t *eventspb.Delivery, o *outcome) *eventspb.Settle {
 		}
 	case failed:
 		if b.mayRetry(t, o) {
-			s.Verdict = eventspb.Verdict_VERDICT_RETRY
-			s.DelayMs = max(o.after, b.retryOf(t.GetMessage()).delay(attempt)).Milliseconds()
-			if o.exactly {
-				s.DelayMs = o.after.Milliseconds()
-			}
+			b.retryOf(t.GetMessage()).schedule(s, t, o, b.age(t))
 			break
 		}
 		fallthrough
@@ -268,7 +281,9 @@ func (d *Dispatcher) recordMessage(ctx context.Context, rule *Rule, t *eventspb.
 func (b *batch) result(ctx context.Context, t *eventspb.Delivery, o *outcome, now time.Time) (*eventspb.Put, error) {
 	res := resultOf(b.rule, t, o, now)
 	res.Final = res.Status == StatusFailed && (o.kind == permanent || o.kind == refused || b.retryOf(t.GetMessage()).Attempts == 1)
-	put := &eventspb.Put{Keyspace: ResultKeyspace(b.rule.App), Key: CallID(b.queue, t.GetMessage().GetId()), TtlMs: b.rule.ResultRetention.Milliseconds()}
+	put := &eventspb.Put{
+		Keyspace: ResultKeyspace(b.rule.App), Key: CallID(b.queue, t.GetMessage().GetId()), TtlMs: b.rule.ResultRetention.Milliseconds(), Group: res.Group,
+	}
 	if o.response != nil && o.response.stored != nil {
 		o.response.stored.describe(res, put, t.GetMessage().GetOutput())
 	} else if o.response != nil {
@@ -290,6 +305,7 @@ func (b *batch) result(ctx context.Context, t *eventspb.Delivery, o *outcome, no
 		}
 	}
 	if res.Dropped && o.kind == succeeded {
+		o.dropped = true
 		b.d.cfg.Dropped(b.rule.App, o.response.requestID, res.Reason)
 	}
 	value, err := json.Marshal(res)

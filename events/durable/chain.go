@@ -94,9 +94,12 @@ func (w *worker) chain(ctx context.Context) error {
 		return err
 	}
 	i := s.calling(m.Id)
-	if i < 0 || m.Status == "" && s.operations[i].Status == Ready { // the function repeats a reopened call
-		return w.settle(ctx, done(w.task.GetLease()))
-	} else if m.Status == "" {
+	switch isCall := m.Status == ""; {
+	case isCall && s.ended():
+		return w.settle(ctx, w.doneAs(eventspb.Ending_ENDING_CANCELLED))
+	case i < 0, isCall && s.operations[i].Status == Ready: // the function repeats a reopened call
+		return w.settle(ctx, w.done())
+	case isCall:
 		return w.call(ctx, s.head, s.operations[i])
 	}
 	return w.childEnded(ctx, m)
@@ -115,9 +118,13 @@ func (w *worker) childEnded(ctx context.Context, m *durablepb.Operation) (err er
 }
 
 func (w *worker) returned(ctx context.Context, outcome *durablepb.Operation) error {
+	ending := eventspb.Ending_ENDING_FAILED
+	if outcome.Status == Succeeded {
+		ending = eventspb.Ending_ENDING_SUCCEEDED
+	}
 	return w.record(ctx, func(c *change) error {
 		c.returned(outcome)
-		c.settle = done(w.task.GetLease())
+		c.settle = w.doneAs(ending)
 		return nil
 	})
 }
@@ -130,7 +137,7 @@ func (w *worker) refused(ctx context.Context, op *durablepb.Operation, why *Fail
 			c.edit(i).Target.Execution = ""
 		}
 		c.returned(failed(op.Id, why))
-		c.settle = done(w.task.GetLease())
+		c.settle = w.doneAs(eventspb.Ending_ENDING_FAILED)
 		return nil
 	})
 }
@@ -153,7 +160,7 @@ func (w *worker) call(ctx context.Context, h *durablepb.Execution, op *durablepb
 	} else if op.Target.Repeated {
 		return w.rejoinChild(ctx, v, op)
 	} else if op.Target.Execution != "" {
-		return w.startChild(ctx, v, call, op)
+		return w.startChild(ctx, v, call, h, op)
 	}
 	if err := w.checkRoom(ctx, w.ref.App, 0); err != nil { // for the result
 		return err
@@ -172,6 +179,12 @@ func (w *worker) call(ctx context.Context, h *durablepb.Execution, op *durablepb
 		return w.returned(ctx, &durablepb.Operation{Id: op.Id, Status: Succeeded, Result: inline(r.body)})
 	case w.calling.Err() != nil, (unknown || broken) && lease.GetAttempt() < chainAttempts:
 		return w.settle(ctx, settlement(lease, eventspb.Verdict_VERDICT_RETRY, backoff.Exponential(time.Second, time.Minute, int(lease.GetAttempt())-1), r.failure.Error()))
+	}
+	if retry := w.cfg.Retry(v.Key.FunctionKey()); retry != nil {
+		if again := retry.After(w.task.Delivery, r.failure); again != nil {
+			again.FailedOn = r.node
+			return w.settle(ctx, again)
+		}
 	}
 	return w.returned(ctx, failed(op.Id, failureOf(r.failure)))
 }
@@ -198,7 +211,7 @@ func callable(view *state.View, key state.VersionKey) *state.Version {
 }
 
 // startChild starts the execution of a chained call. At a quota or a limit, the call waits.
-func (w *worker) startChild(ctx context.Context, v *state.Version, call *plugins.Call, op *durablepb.Operation) error {
+func (w *worker) startChild(ctx context.Context, v *state.Version, call *plugins.Call, h *durablepb.Execution, op *durablepb.Operation) error {
 	input, err := inputOf(call.Body)
 	if err == nil {
 		err = w.cfg.Control.View().App(v.Key.App).CheckBody(len(input))
@@ -208,8 +221,8 @@ func (w *worker) startChild(ctx context.Context, v *state.Version, call *plugins
 	}
 	child, created, err := w.start(ctx, v, &durablepb.Execution{
 		Id: op.Target.Execution, Name: op.Target.Execution, Trace: call.Trace, Caller: call.Caller, Depth: uint32(call.Depth),
-		Parent: &durablepb.Parent{App: w.ref.App, Function: w.ref.Function, Id: w.ref.ID, Operation: op.Id},
-	}, input, done(w.task.GetLease()))
+		Parent: &durablepb.Parent{App: w.ref.App, Function: w.ref.Function, Id: w.ref.ID, Operation: op.Id}, Group: w.groupOf(h), Priority: h.Priority,
+	}, input, w.done())
 	if err != nil || created || child.Id == op.Target.Execution { // the start has settled the message
 		return err
 	}
@@ -219,12 +232,17 @@ func (w *worker) startChild(ctx context.Context, v *state.Version, call *plugins
 // rejoinChild takes the outcome of the execution that a call has started before, after repairing it if it has failed.
 func (w *worker) rejoinChild(ctx context.Context, v *state.Version, op *durablepb.Operation) error {
 	t := op.Target
-	c, err := w.update(ctx, Ref{t.App, t.Function, t.Execution}, func(c *change) error {
+	child := Ref{t.App, t.Function, t.Execution}
+	blamed, err := w.culpritsOf(ctx, child)
+	if orUnknown(err, nil) != nil { // the update finds a missing one too
+		return err
+	}
+	c, err := w.update(ctx, child, func(c *change) error {
 		if hasFailed(c.head.Status) {
-			c.settle = done(w.task.GetLease())
-			return c.repair(v, "its caller was resumed")
+			c.settle = w.done()
+			return c.repair(v, blamed, "its caller was resumed")
 		} else if !c.ended() {
-			c.settle = done(w.task.GetLease())
+			c.settle = w.done()
 		}
 		return nil
 	})

@@ -77,6 +77,11 @@ func (s snapshot) find(id string) int {
 	return -1
 }
 
+// late reports whether the change only adds an outcome to an execution that had ended before.
+func (c *change) late() bool {
+	return c.ended() && c.before.GetEndMs() != 0 && c.head.Events == c.before.GetEvents()
+}
+
 // unfinished tells by ID whether an operation and all its contexts are still open. "" is the top level.
 func (s snapshot) unfinished() map[string]bool {
 	open := map[string]bool{"": true}

@@ -111,13 +111,15 @@ func (e *Engine) commit(ctx context.Context, limit *timeLimit, c *change, condit
 	defer abandon()
 	ctx, write := events.BeginWrite(writing, c.head.App)
 	defer write.End()
-	records, err := e.destinationRecord(ctx, c)
-	if err != nil {
-		return 0, fmt.Errorf("report the end of execution %s: %w", c.head.Name, err)
-	}
-	purges, err := e.withdraw(ctx, c.before)
-	if err != nil {
-		return 0, fmt.Errorf("find the dead letter of execution %s: %w", c.head.Name, err)
+	var records []*eventspb.Append
+	var purges []*eventspb.Purge
+	if !c.late() {
+		if records, err = e.destinationRecord(ctx, c); err != nil {
+			return 0, fmt.Errorf("report the end of execution %s: %w", c.head.Name, err)
+		}
+		if purges, err = e.withdraw(ctx, c.before); err != nil {
+			return 0, fmt.Errorf("find the dead letter of execution %s: %w", c.head.Name, err)
+		}
 	}
 	resume := limit.pause()
 	blob, err := e.spill(ctx, c)
@@ -129,7 +131,7 @@ func (e *Engine) commit(ctx context.Context, limit *timeLimit, c *change, condit
 		return 0, err
 	}
 	c.head.Changes = append([]uint32{rand.Uint32()}, c.head.Changes[:min(len(c.head.Changes), changesKept-1)]...)
-	txn, err := c.txn(blob)
+	txn, err := c.txn(blob, e.groupOf(c.head))
 	if err != nil {
 		return 0, fmt.Errorf("encode execution %s: %w", c.head.Name, err)
 	}
@@ -165,8 +167,8 @@ func (e *Engine) checkSeal(h *durablepb.Execution, conditions []*eventspb.Condit
 	return nil
 }
 
-// txn returns the transaction of a change, and adds its size to the head. blob is the result of spill.
-func (c *change) txn(blob *eventspb.Put) (*eventspb.Txn, error) {
+// txn returns the transaction of a change, and adds its size to the head. blob is the result of spill, and group that of its calls.
+func (c *change) txn(blob *eventspb.Put, group string) (*eventspb.Txn, error) {
 	ref := RefOf(c.head)
 	h := c.head
 	b := &builder{Txn: &eventspb.Txn{}, keyspace: ref.keyspace(), now: c.now}
@@ -180,7 +182,10 @@ func (c *change) txn(blob *eventspb.Put) (*eventspb.Txn, error) {
 	}
 	for _, entry := range c.entries {
 		if op := entry.Operation; op.GetTarget().GetVersion() != 0 && op.Status == Started && op.Held == "" {
-			m := &eventspb.Message{Body: b.encode(&durablepb.Operation{Id: op.Id})}
+			// With the key, a call that a repair repeats waits for its earlier run, and is dropped if that has an outcome.
+			m := &eventspb.Message{
+				Body: b.encode(&durablepb.Operation{Id: op.Id}), Key: h.Id + "/" + op.Id, Group: group, Priority: events.ParsePriority(h.Priority),
+			}
 			if to := op.Target; to.Execution == "" { // any node can start an execution
 				m.Attributes = map[string]string{events.AttrRuns: versionKey(to.App, to.Function, to.Version).String()}
 			}
@@ -194,7 +199,9 @@ func (c *change) txn(blob *eventspb.Put) (*eventspb.Txn, error) {
 	}
 	if c.enqueue {
 		runs := versionKey(h.App, h.Function, h.Version).String()
-		b.append(ref, events.KindRun, &eventspb.Message{Attributes: map[string]string{attrGeneration: generation(h), events.AttrRuns: runs}})
+		b.append(ref, events.KindRun, &eventspb.Message{
+			Attributes: map[string]string{attrGeneration: generation(h), events.AttrRuns: runs}, Group: h.Group, Priority: events.ParsePriority(h.Priority),
+		})
 	}
 	if c.settle != nil {
 		b.Settles = append(b.Settles, c.settle)
@@ -204,9 +211,11 @@ func (c *change) txn(blob *eventspb.Put) (*eventspb.Txn, error) {
 	head.Owns = ref.history()
 	if c.ended() {
 		head.TtlMs = h.RetentionMs
-		b.close(c)
 	} else if at := c.timer(); at != 0 {
 		head.Timer = &eventspb.Timer{UnixMs: at, Queue: ref.name(events.KindTimer)}
+	}
+	if c.ended() && !c.late() {
+		b.close(c)
 	}
 	return b.Txn, b.err
 }

@@ -77,8 +77,12 @@ func (w *worker) redrive(ctx context.Context) error {
 	if err != nil && !errors.Is(err, ErrNotFound) { // the update finds that too
 		return err
 	}
+	blamed, err := w.culpritsOf(ctx, w.ref)
+	if orUnknown(err, nil) != nil {
+		return err
+	}
 	_, err = w.update(ctx, w.ref, func(c *change) error {
-		c.settle = done(lease)
+		c.settle = w.done()
 		if w.task.GetMessage().GetId() != letterID(c.head) {
 			return nil // it has been resumed meanwhile
 		}
@@ -89,7 +93,7 @@ func (w *worker) redrive(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		return c.repair(v, "its dead letter was redriven")
+		return c.repair(v, blamed, "its dead letter was redriven")
 	})
 	if errors.Is(err, ErrNotFound) {
 		err = conflict("the execution cannot be resumed, because its retention has passed")

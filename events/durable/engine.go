@@ -62,6 +62,8 @@ type Config struct {
 	Room    events.Room
 	// Permit returns an error unless a version may invoke a function.
 	Permit func(caller *state.Version, target state.FunctionKey) error
+	// Retry returns the policy of a function's async trigger, or nil if it has none.
+	Retry func(state.FunctionKey) *dispatch.Retry
 	// Report returns the destination records for an execution that has ended.
 	Report func(context.Context, dispatch.Ending) ([]*eventspb.Append, error)
 	// Renew restarts the timeout of an invocation, if it runs on this node. It must not block.
@@ -101,7 +103,7 @@ func New(cfg Config) (*Engine, error) {
 	var p errdefs.Problems
 	p.Check(cfg.Broker != nil && cfg.Blobs != nil && cfg.Room != nil, "storage needs Broker, Blobs and Room")
 	p.Check(cfg.Invoker != nil && cfg.Renew != nil && cfg.MaxBody > 0, "invocations need Invoker, Renew and MaxBody")
-	p.Check(cfg.Control != nil && cfg.Permit != nil && cfg.Dates != nil, "decisions need Control, Permit and Dates")
+	p.Check(cfg.Control != nil && cfg.Permit != nil && cfg.Retry != nil && cfg.Dates != nil, "decisions need Control, Permit, Retry and Dates")
 	p.Check(cfg.Report != nil && cfg.Registerer != nil, "reports need Report and Registerer")
 	if err := p.Err(); err != nil {
 		return nil, fmt.Errorf("configure durable executions: %w", err)

@@ -44,6 +44,7 @@ type fixture struct {
 	spans    sync.Map // of Span, by name
 	endings  sync.Map // of dispatch.Ending, by execution
 	renewals atomic.Int32
+	retry    atomic.Pointer[dispatch.Retry] // of each callee's async trigger
 	worker   *Engine
 	// onPut, if set, is called while a blob is being stored.
 	onPut func()
@@ -116,6 +117,7 @@ func (f *fixture) newEngine() *Engine {
 	e, err := New(Config{
 		Broker: f.broker, Blobs: f, Control: f.cluster, Invoker: f, MaxBody: 6 << 20, Registerer: prometheus.NewRegistry(), Logger: zerolog.Nop(),
 		Room:  f.broker.room,
+		Retry: func(state.FunctionKey) *dispatch.Retry { return f.retry.Load() },
 		Renew: func(string) { f.renewals.Add(1) },
 		Report: func(_ context.Context, end dispatch.Ending) ([]*eventspb.Append, error) {
 			f.endings.Store(end.Execution, end)

@@ -273,10 +273,11 @@ func (c *change) answer(id string, a Answer) error {
 	return nil
 }
 
-// calling returns the index of a chained call that has no outcome yet, or -1.
+// calling returns the index of a chained call that has no outcome yet, or -1. A failed execution still
+// takes the outcomes of the calls that were running, or a repair would repeat them.
 func (s snapshot) calling(id string) int {
 	i := s.find(id)
-	open := i >= 0 && !s.ended()
+	open := i >= 0 && (!s.ended() || hasFailed(s.head.Status))
 	if open && s.operations[i].EndMs == 0 && s.operations[i].Held == "" {
 		return i
 	}
@@ -298,7 +299,7 @@ func (c *change) returned(outcome *durablepb.Operation) {
 	op.Result = outcome.Result
 	op.Error = outcome.Error
 	op.Held = outcome.Status
-	if c.head.Invocation == nil {
+	if c.head.Invocation == nil && !c.ended() {
 		c.expire(op)
 	} else {
 		c.record(&durablepb.Entry{Operation: op})

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/durable/durablepb"
 	"github.com/covey-dev/covey/events/eventspb"
@@ -27,8 +28,46 @@ type Problem struct {
 	// Failed counts the dead letters of Function, which has no ID.
 	Function Ref
 	Failed   uint64
+	// Oldest is the execution of the oldest dead letter, or nil if its retention has passed. Way says what can resume it.
+	Oldest *durablepb.Execution
+	Way    Way
 	// Reason may quote the function, so it can hold control characters. Of dead letters, it is the oldest one's.
 	Reason string
+}
+
+// Way is how a failed execution can be resumed.
+type Way int
+
+// The ways.
+const (
+	// ByRedrive means that a redrive or Repair resumes it, once the cause is gone.
+	ByRedrive Way = iota
+	// ByConfirmation means that only Repair moves it to new code, because that has a risk; see [Engine.RepairRisk].
+	ByConfirmation
+	// ByLargerHistory means that the app's limit on a history must be raised first.
+	ByLargerHistory
+	// NoWay means that it is gone, or has too many events to go on.
+	NoWay
+)
+
+// describeOldest adds to p what it takes to resume the execution of a dead letter.
+func (e *Engine) describeOldest(ctx context.Context, p *Problem, letter *eventspb.Message) error {
+	ref := p.Function
+	ref.ID = recipient(letter)
+	s, err := e.load(ctx, ref)
+	switch {
+	case err != nil:
+		p.Way = NoWay
+		return orUnknown(err, nil)
+	case s.head.Events > maxEvents:
+		p.Way = NoWay
+	case s.head.Bytes > cmp.Or(e.limits(ref.App).GetHistoryBytes(), state.DefaultHistoryBytes):
+		p.Way = ByLargerHistory
+	case hasUnnamedResults(s.operations):
+		p.Way = ByConfirmation
+	}
+	p.Oldest = s.head
+	return nil
 }
 
 // Problems returns a few of each function's stalled executions, and counts its failed ones. Waiting for
@@ -47,7 +86,10 @@ func (e *Engine) Problems(ctx context.Context) (found []Problem, err error) {
 				var oldest *eventspb.BrowseResponse
 				oldest, err = e.cfg.Broker.Browse(ctx, &eventspb.BrowseRequest{Queue: q.GetQueue(), Dead: true, Max: 1})
 				for _, m := range oldest.GetMessages() {
-					found = append(found, Problem{Function: f, Failed: q.GetDead(), Reason: m.GetReason()})
+					p := Problem{Function: f, Failed: q.GetDead(), Reason: m.GetReason()}
+					if err = e.describeOldest(ctx, &p, m.GetMessage()); err == nil {
+						found = append(found, p)
+					}
 				}
 			}
 			if err != nil {

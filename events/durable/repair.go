@@ -35,6 +35,10 @@ func (e *Engine) Repair(ctx context.Context, ref Ref, qualifier, reason string) 
 	if err != nil {
 		return nil, err
 	}
+	blamed, err := e.culpritsOf(ctx, ref)
+	if err != nil {
+		return nil, err
+	}
 	x, err := headOf(e.update(ctx, ref, func(c *change) error {
 		if qualifier == "" && !hasFailed(c.head.Status) {
 			return c.resume(reason)
@@ -43,7 +47,7 @@ func (e *Engine) Repair(ctx context.Context, ref Ref, qualifier, reason string) 
 		if err != nil {
 			return err
 		}
-		return c.repair(v, reason)
+		return c.repair(v, blamed, reason)
 	}))
 	if x.GetTrial() == nil && x.GetEndMs() == 0 { // a limit may end it again at once
 		return x, err
@@ -71,16 +75,24 @@ func (e *Engine) RepairRisk(ctx context.Context, ref Ref, qualifier string) (ris
 	if stays {
 		return "", nil
 	}
+	if hasUnnamedResults(operations) {
+		return "give another version the results of unnamed steps by their position alone, which is wrong if it has added, removed or moved one of them", nil
+	}
+	return "", nil
+}
+
+// hasUnnamedResults reports whether a replay would match a recorded result to its step by position alone.
+func hasUnnamedResults(operations []*durablepb.Operation) bool {
 	sdkOwned := map[string]bool{} // JavaScript gives the step in a waitForCallback no name
 	for _, op := range operations {
 		sdkOwned[op.Id] = op.SubType == "WaitForCallback"
 		hasResult := op.EndMs != 0 && (op.Type == TypeStep || op.Type == TypeInvoke)
 		failed := op.Status == Failed // the repair repeats it
 		if hasResult && !failed && op.Name == "" && !sdkOwned[op.ParentId] {
-			return "give another version the results of unnamed steps by their position alone, which is wrong if it has added, removed or moved one of them", nil
+			return true
 		}
 	}
-	return "", nil
+	return false
 }
 
 // successor returns the version for a repair.
@@ -118,13 +130,13 @@ func (e *Engine) awaitTrial(ctx context.Context, x *durablepb.Execution) (_ *dur
 func hasFailed(status string) bool { return status == Failed || status == TimedOut }
 
 // repair puts a version on trial.
-func (c *change) repair(v *state.Version, reason string) error {
+func (c *change) repair(v *state.Version, blamed culprits, reason string) error {
 	h := c.head
 	number := uint64(v.Key.Number)
 	trial := cmp.Or(h.Trial, &durablepb.Trial{Version: h.Version, Status: h.Status, Pause: h.Pause, Error: c.operations[0].Error})
 	switch {
 	case hasFailed(h.Status):
-		c.reopen()
+		c.reopen(blamed)
 	case c.ended(), number == h.Version:
 		return c.resume(reason)
 	case h.GetInvocation().GetTrial():
@@ -152,8 +164,9 @@ func (c *change) repair(v *state.Version, reason string) error {
 }
 
 // reopen undoes an execution's end, and the failures that led to it. Those are the ones after which their
-// context began nothing more. The code has handled any other, so a replay must see it again.
-func (c *change) reopen() {
+// context began nothing more. The code has handled any other, so a replay must see it again. A blamed map counts
+// as failed. Its other items keep their results, and go on where the map has left them.
+func (c *change) reopen(blamed culprits) {
 	newest := map[string]uint32{} // by context, the first entry of its last operation
 	for _, op := range c.operations {
 		newest[op.ParentId] = op.FirstEntry
@@ -161,13 +174,22 @@ func (c *change) reopen() {
 	c.head.EndMs = 0
 	c.head.DeadlineMs = c.now + c.head.TimeoutMs
 	reopened := map[string]bool{"": true}
+	inMap := map[string]bool{} // the blamed maps that are reopened, and the contexts within them
 	for i, op := range c.operations {
-		fatal := hasFailed(op.Status) && reopened[op.ParentId] && op.Entry >= newest[op.ParentId]
-		unanswered := op.Type == TypeInvoke && op.Status == Started && op.Held == "" // an ended execution drops outcomes
+		fatal := hasFailed(op.Status) && op.Entry >= newest[op.ParentId]
+		fatal = reopened[op.ParentId] && (fatal || blamed[op.Id] && (op.Status == Succeeded || inMap[op.ParentId]))
+		inMap[op.Id] = inMap[op.ParentId] || fatal && blamed[op.Id]
+		if op.Type == TypeContext && op.Status == Started && inMap[op.ParentId] {
+			reopened[op.Id] = reopened[op.ParentId] // the map has ended before this item could record its failure
+		}
+		// The call has never begun, still runs, or has failed without the code seeing it.
+		unanswered := op.Type == TypeInvoke && op.EndMs == 0 && (op.Held == "" && op.Status == Started || hasFailed(op.Held))
 		if op.Type == TypeCallback || !fatal && !unanswered {
 			continue
 		}
 		op = c.edit(i)
+		op.Held = ""
+		op.ReplayChildren = false
 		op.Status = Ready
 		op.EndMs = 0
 		op.Attempt = 0

@@ -284,7 +284,7 @@ func TestRepeatedCallOfAPlainFunctionKeepsItsID(t *testing.T) {
 		in.checkpoint(chained("i", "plain"))
 		first := f.next(0)
 		in.reply(bug)
-		first.reply("1")
+		first.reply(raise(plugins.FunctionError{Type: "Down"}))
 		f.redrive()
 		f.next(0).reply(pending)
 		f.next(0).checkpoint(chained("i", "plain"))

@@ -50,6 +50,8 @@ func (e *Engine) Invoke(ctx context.Context, v *state.Version, call *plugins.Cal
 		}
 	}
 	head := &durablepb.Execution{Name: name, Qualifier: call.Qualifier, Queue: call.Delivery().Queue, Trace: call.Trace, Caller: call.Caller, Depth: uint32(call.Depth)}
+	head.Group = call.Group
+	head.Priority = call.Priority
 	if call.Detach && call.Synchronous() {
 		head.Queue = events.Name(events.KindAsync, call.App, call.Function)
 	}
@@ -74,6 +76,17 @@ func (e *Engine) Invoke(ctx context.Context, v *state.Version, call *plugins.Cal
 		return nil, err
 	}
 	return res, nil
+}
+
+// GroupOf returns the group of an execution's calls: the one that it was started with, or else its own.
+func GroupOf(h *durablepb.Execution) string { return cmp.Or(h.Group, h.Function+":"+h.Name) }
+
+// groupOf is GroupOf, but returns "" instead of a group that some nodes could not store.
+func (e *Engine) groupOf(h *durablepb.Execution) string {
+	if h.Group == "" && !events.HasGroups(e.cfg.Control.View()) {
+		return ""
+	}
+	return GroupOf(h)
 }
 
 // inputOf returns a copy of a call's body. The SDKs would fail in every invocation on anything but JSON.

@@ -77,7 +77,7 @@ func (e *Engine) Work(ctx context.Context, task *events.Task, pace dispatch.Pace
 func (w *worker) verdict(err error) *eventspb.Settle {
 	switch lease := w.task.GetLease(); {
 	case errors.Is(err, ErrNotFound):
-		return done(lease)
+		return w.done()
 	case errors.Is(err, errSuperseded):
 		// After an election, two nodes can hold the same attempt. Releases would make them take turns forever.
 		return settlement(lease, eventspb.Verdict_VERDICT_RETRY, 0, err.Error())
@@ -98,6 +98,25 @@ func done(lease *eventspb.Lease) *eventspb.Settle {
 	return settlement(lease, eventspb.Verdict_VERDICT_DONE, 0, "")
 }
 
+// done settles the message without counting it in its group, where only the outcomes of calls count.
+func (w *worker) done() *eventspb.Settle { return w.doneAs(eventspb.Ending_ENDING_NONE) }
+
+// doneAs settles the message, and counts it in its group if it has one.
+func (w *worker) doneAs(ending eventspb.Ending) *eventspb.Settle {
+	s := done(w.task.GetLease())
+	if w.task.GetMessage().GetGroup() != "" {
+		s.Ending = ending
+	}
+	return s
+}
+
+// uncount keeps an invocation of the execution itself out of its group's counts. s may be nil.
+func (w *worker) uncount(s *eventspb.Settle) {
+	if s.GetVerdict() == eventspb.Verdict_VERDICT_DONE {
+		s.Ending = w.done().GetEnding()
+	}
+}
+
 func (e *Engine) settle(ctx context.Context, s *eventspb.Settle) error {
 	_, err := e.cfg.Broker.Commit(ctx, &eventspb.Txn{Settles: []*eventspb.Settle{s}})
 	return err
@@ -108,7 +127,7 @@ func (w *worker) tick(ctx context.Context) error {
 	_, err := w.update(ctx, w.ref, func(c *change) error {
 		// This node's clock may be a little behind the leader's, and the timer would not fire again.
 		c.now = max(c.now, w.task.GetMessage().GetTimeUnixMs())
-		c.settle = done(w.task.GetLease())
+		c.settle = w.done()
 		c.advance()
 		return nil
 	})
@@ -123,15 +142,17 @@ func (w *worker) invoke(ctx context.Context) error {
 	lease := w.task.GetLease()
 	c, err := w.update(ctx, w.ref, func(c *change) error {
 		if w.task.GetMessage().GetAttributes()[attrGeneration] != generation(c.head) {
-			c.settle = done(lease)
+			c.settle = w.done()
 			return nil
 		}
-		return c.begin(lease, w.requestID, w.secret)
+		err := c.begin(lease, w.requestID, w.secret)
+		w.uncount(c.settle)
+		return err
 	})
 	if err != nil || c.settle != nil {
 		return err
 	} else if c.ended() { // by a limit
-		return w.settle(ctx, done(lease))
+		return w.settle(ctx, w.done())
 	}
 	event, err := w.encoder(ctx).event(c.snapshot)
 	if err != nil {
@@ -158,6 +179,7 @@ func (w *worker) invoke(ctx context.Context) error {
 	return w.record(ctx, func(c *change) error {
 		err := c.complete(lease, w.requestID, out, failure)
 		c.settle.FailedOn = r.node
+		w.uncount(c.settle)
 		return err
 	})
 }

@@ -33,6 +33,7 @@ type Message struct {
 	Subject     string
 	Time        time.Time         // when it was accepted
 	Key         string            // messages with the same key are ordered
+	Group       string            // of a queue's message
 	Attributes  map[string]string // as stored, including internal ones
 	ContentType string            // empty means JSON
 	Body        []byte
@@ -45,7 +46,7 @@ type Message struct {
 func MessageOf(d *eventspb.Delivery) Message {
 	m := d.GetMessage()
 	return Message{
-		ID: m.GetId(), Key: m.GetKey(), Time: time.UnixMilli(m.GetTimeUnixMs()), Attributes: m.GetAttributes(),
+		ID: m.GetId(), Key: m.GetKey(), Group: m.GetGroup(), Time: time.UnixMilli(m.GetTimeUnixMs()), Attributes: m.GetAttributes(),
 		Type: m.GetAttributes()[events.AttrType], Subject: m.GetAttributes()[events.AttrSubject],
 		Position: cmp.Or(d.GetPosition(), d.GetLease().GetSeq()), Attempt: int(d.GetLease().GetAttempt()), Tombstone: m.GetTombstone(),
 	}

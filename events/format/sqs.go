@@ -78,6 +78,9 @@ func (m Message) SQSAttributes() map[string]string {
 		// The first receive time is not stored. The send time is a lower bound.
 		"ApproximateFirstReceiveTimestamp": millis(m.Time),
 	}
+	if m.Group != "" {
+		all["MessageGroupId"] = m.Group
+	}
 	if m.Key != "" {
 		all["MessageGroupId"] = m.Key
 		all["MessageDeduplicationId"] = cmp.Or(m.Attributes[events.AttrDedup], m.ID)

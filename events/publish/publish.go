@@ -68,6 +68,11 @@ type Event struct {
 	// Dedup suppresses later events with the same value and source for
 	// events.DedupWindow.
 	Dedup string
+	// Group, Priority and Replace apply only to the queues that the cluster stores itself. With Replace, the
+	// message takes the place of the waiting one with its Dedup.
+	Group    string
+	Priority eventspb.Priority
+	Replace  bool
 	// Own marks an event that Covey itself reports. On a bus, no other may have an [events.OwnSource].
 	Own bool
 }
@@ -112,6 +117,9 @@ func (p *Publisher) PublishOnce(ctx context.Context, request string, to state.So
 		if err := checkSource(to.Kind, e); err != nil {
 			return nil, fmt.Errorf("publish to %s: %w", to, err)
 		}
+		if err := checkQueueOptions(source, e); err != nil {
+			return nil, fmt.Errorf("publish to %s: %w", to, err)
+		}
 		m, err := p.message(ctx, e, now, min(events.MaxInlineBody, room))
 		if err != nil {
 			return nil, fmt.Errorf("publish to %s: %w", to, err)
@@ -126,6 +134,9 @@ func (p *Publisher) PublishOnce(ctx context.Context, request string, to state.So
 		}
 		if source.GetOrdered() && m.GetKey() == "" {
 			m.Key = events.KeyOrdered
+		}
+		if e.Replace {
+			a.Replace = new(eventspb.Replace)
 		}
 		a.Queue = name
 		a.Message = events.Encode(m)
@@ -173,10 +184,19 @@ func checkSource(to state.SourceKind, e *Event) error {
 	return nil
 }
 
+// checkQueueOptions rejects the options that a source could not honor.
+func checkQueueOptions(source *clusterpb.Source, e *Event) error {
+	own := source.GetKind() == string(state.QueueSource) && source.GetConnection() == ""
+	if own || e.Group == "" && e.Priority == eventspb.Priority_PRIORITY_NORMAL && !e.Replace {
+		return nil
+	}
+	return errdefs.New(events.ErrInvalid, "a group, a priority and replace need a queue that the cluster stores itself")
+}
+
 // check rejects an event that could not be delivered unchanged.
 func check(e *Event) error {
 	if e.Delay > events.MaxDelay {
-		return fmt.Errorf("%w: the delay is %v; the limit is %v", events.ErrInvalid, e.Delay, events.MaxDelay)
+		return fmt.Errorf("%w: the delay is %v; the limit is 366 days", events.ErrInvalid, e.Delay)
 	}
 	if e.ContentType == store.ChangeType {
 		return fmt.Errorf("%w: the content type %s is reserved for changes of buckets and tables; choose another", events.ErrInvalid, e.ContentType)
@@ -205,7 +225,7 @@ func (p *Publisher) message(ctx context.Context, e *Event, now time.Time, limit 
 		return nil, err
 	}
 	m := &eventspb.Message{
-		Id: e.ID, Key: e.Key, ContentType: e.ContentType, Attributes: e.Attributes, TimeUnixMs: now.UnixMilli(),
+		Id: e.ID, Key: e.Key, ContentType: e.ContentType, Attributes: e.Attributes, TimeUnixMs: now.UnixMilli(), Group: e.Group, Priority: e.Priority,
 	}
 	if m.GetId() == "" {
 		m.Id = ulid.Make().String()

@@ -31,6 +31,9 @@ func (w *writeTxn) check(txn *eventspb.Txn) *eventspb.Refusal {
 			}
 		}
 	}
+	if refusal := w.refuseSuccessors(txn); refusal != nil {
+		return refusal
+	}
 	w.settling = w.settling[:0]
 	for _, s := range txn.GetSettles() {
 		c := s.GetLease()

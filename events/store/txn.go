@@ -74,6 +74,9 @@ func (w *writeTxn) run(txn *eventspb.Txn) *eventspb.Outcome {
 			out.Receipts = append(out.Receipts, w.record(a.GetStream(), w.envelopes[i], a.GetMessage(), a.GetDedup()))
 		}
 	}
+	for i, a := range txn.GetAppends() {
+		w.markParent(a, out.GetReceipts()[i])
+	}
 	w.rememberTxn(txn.GetDedup(), out.GetReceipts())
 	for _, s := range txn.GetSubscribes() {
 		w.subscribe(s)

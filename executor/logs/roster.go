@@ -30,6 +30,8 @@ type Lineage struct {
 	Depth uint8
 	// Backlog means that no client waits for it.
 	Backlog bool
+	// Queue has delivered the call, whose ID is RequestID. Both are empty if it is synchronous, or if several calls could be meant.
+	Queue, RequestID string
 }
 
 // join returns the lineage of something that either call may have caused. The greater depth keeps a function from
@@ -143,11 +145,16 @@ func (r *roster) lineage(id string) Lineage {
 	if entry, ok := r.running[id]; ok {
 		return entry.Lineage
 	}
-	all := r.latest
+	all := r.latest.join(r.latest)                  // it has ended, unless it is the owner
 	all.Backlog = all.Backlog || len(r.running) > 0 // a call that has ended waits for nothing
 	for _, entry := range r.running {
 		all = all.join(entry.Lineage)
 	}
-	all.Trace = r.running[r.owner].Trace
+	owner := r.running[r.owner]
+	all.Trace = owner.Trace
+	if id == "" {
+		all.Queue = owner.Queue
+		all.RequestID = owner.RequestID
+	}
 	return all
 }

@@ -32,7 +32,8 @@ const (
 	Put    Action = "put"
 	Delete Action = "delete"
 	// Scan lists keys, and for a table also their values.
-	Scan   Action = "list"
+	Scan Action = "list"
+	// Invoke calls a function. It also follows and cancels the function's calls, and stops its executions.
 	Invoke Action = "invoke"
 	// Inspect lists a durable function's executions and reads their histories.
 	Inspect Action = "inspect"

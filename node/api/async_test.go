@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
@@ -224,4 +225,8 @@ func TestStoredCallsCanBeAskedFor(t *testing.T) {
 			t.Errorf("%s: status %d", query, w.Code)
 		}
 	}
+}
+
+func (*fakeCalls) Wait(_ context.Context, _ string, from *async.Status, _ time.Duration, _ uint32) (*async.Status, error) {
+	return from, nil
 }

@@ -795,6 +795,11 @@ components:
       in: query
       description: List the checks.
       schema: {type: string}
+    failures:
+      name: failures
+      in: query
+      description: Also ends the wait once more than so many of the call's attempts have failed.
+      schema: {type: integer}
     wait:
       name: wait
       in: query

@@ -848,7 +848,7 @@ paths:
       x-experimental: true
   /v1/apps/{app}/executions/{name}/{execution}/stop:
     post:
-      description: It does not interrupt a running step.
+      description: It does not interrupt a running step. Whoever may start one may stop it.
       operationId: stopExecution
       parameters:
         - {$ref: '#/components/parameters/path.app'}
@@ -1499,8 +1499,13 @@ paths:
       tags: [handler]
       x-experimental: true
     get:
+      description: With wait, it answers as soon as the call has ended, and otherwise when that time is up.
       operationId: invocation
-      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/path.id'}]
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.id'}
+        - {$ref: '#/components/parameters/wait'}
+        - {$ref: '#/components/parameters/failures'}
       responses:
         "200":
           content: {application/json: {schema: {$ref: '#/components/schemas/Invocation'}}}
@@ -1899,6 +1904,8 @@ paths:
         - {in: path, name: source, required: true, schema: {type: string}}
         - {$ref: '#/components/parameters/delay'}
         - {$ref: '#/components/parameters/X-Covey-Key'}
+        - {$ref: '#/components/parameters/X-Covey-Group'}
+        - {$ref: '#/components/parameters/X-Covey-Priority'}
         - {$ref: '#/components/parameters/X-Covey-Request-Id'}
         - {$ref: '#/components/parameters/traceparent'}
       requestBody: {content: {'*/*': {schema: {}}}}
@@ -3437,6 +3444,11 @@ components:
       in: query
       name: executions
       schema: {type: boolean}
+    failures:
+      description: Also ends the wait once more than so many of the call's attempts have failed.
+      in: query
+      name: failures
+      schema: {type: integer}
     follow:
       description: Stream new lines. Empty lines are keepalives.
       in: query
@@ -4018,7 +4030,7 @@ components:
           description: Drop a message of an SQS client if one with the same body arrived in the last ten minutes.
           type: boolean
         delay_ms:
-          description: How long to delay the delivery of a new message (at most 7d).
+          description: How long to delay the delivery of a new message (at most 366d).
           minimum: 0
           type: integer
         description: {description: Free-form description., type: string}
@@ -6714,7 +6726,7 @@ components:
           description: Drop a message of an SQS client if one with the same body arrived in the last ten minutes.
           type: boolean
         delay_ms:
-          description: How long to delay the delivery of a new message (at most 7d).
+          description: How long to delay the delivery of a new message (at most 366d).
           minimum: 0
           type: integer
         description: {description: Free-form description., type: string}
@@ -6778,7 +6790,7 @@ components:
           description: Drop a message of an SQS client if one with the same body arrived in the last ten minutes.
           type: boolean
         delay_ms:
-          description: How long to delay the delivery of a new message (at most 7d).
+          description: How long to delay the delivery of a new message (at most 366d).
           minimum: 0
           type: integer
         description: {description: Free-form description., type: string}

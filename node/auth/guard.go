@@ -21,6 +21,8 @@ type Caller struct {
 	Trace string
 	// Backlog means that no client waits for the request, nor for the calls that it causes.
 	Backlog bool
+	// Queue has delivered the call that makes the request, whose ID is RequestID. Both may be empty.
+	Queue, RequestID string
 	// Nonce is that of the version. Only [FunctionKeys.Issue] needs it.
 	Nonce uint64
 	// Log, if set, writes to the function's log.

@@ -286,7 +286,7 @@ func (c *Client) ImportCertificate(ctx context.Context, domain string, in wire.C
 	return &out, c.fetch(ctx, "PUT", "/v1/domains/"+url.PathEscape(domain)+"/certificate", in, &out, true)
 }
 
-// StopExecution ends an execution, unless it has ended. It does not interrupt a running step.
+// StopExecution ends an execution, unless it has ended. It does not interrupt a running step. Whoever may start one may stop it.
 func (c *Client) StopExecution(ctx context.Context, app, name, execution string, in wire.ExecutionChange) (*wire.Execution, error) {
 	var out wire.Execution
 	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/executions/"+url.PathEscape(name)+"/"+url.PathEscape(execution)+"/stop", in, &out, true)

@@ -38,6 +38,8 @@ type request struct {
 	// invocation lets the server decide whether to run a retry after an unknown
 	// outcome.
 	invocation bool
+	// longPoll is set if the node may hold its response back for a while.
+	longPoll bool
 	// publishes is set if another server may store the request's events. That server can refuse
 	// a retry without knowing whether it has stored the first attempt.
 	publishes bool
@@ -202,7 +204,7 @@ func (c *Client) attempt(ctx context.Context, ep *endpoint, req *request, repeat
 			c.check(ep)
 		}
 	})
-	slow := func() bool { return large || req.invocation || c.cfg.MaxConns > 0 && !connected.Load() }
+	slow := func() bool { return large || req.invocation || req.longPoll || c.cfg.MaxConns > 0 && !connected.Load() }
 	resp, err := ep.send(hreq, slow, c.cfg.ResponseTimeout, cancel)
 	overdue.Stop()
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/node/api/aws"
+	"github.com/covey-dev/covey/node/client/wire"
 )
 
 func (s service) sendMessage(ctx context.Context, r *aws.Request, in *sendMessageRequest) (*sendMessageResult, error) {
@@ -117,6 +118,13 @@ func (q queue) event(r *aws.Request, in sendMessageBatchRequestEntry) (publish.E
 		if q.attribute("DeduplicationScope") == "messageGroup" {
 			e.Dedup = e.Key + " " + e.Dedup
 		}
+	}
+	if q.fair && e.Key != "" {
+		if err := wire.CheckGroup(e.Key); err != nil {
+			return e, errInvalid.New("MessageGroupId is not valid: %v.", err)
+		}
+		e.Group = e.Key
+		e.Key = ""
 	}
 	return e, nil
 }

@@ -154,6 +154,7 @@ func (g executionCommands) showSummary(x *wire.ExecutionDetail) error {
 			t.row(name, excerpt(text, 500))
 		}
 	}
+	optional("group", x.Group)
 	optional("invocation", x.Invocation)
 	optional("input", x.Input)
 	optional("result", x.Result)

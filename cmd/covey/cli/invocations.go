@@ -206,6 +206,13 @@ func (g invocationCommands) showInvocation(in *wire.Invocation) error {
 	}
 	t.row("function", function)
 	t.row("status", in.Status)
+	for _, row := range [][2]string{
+		{"progress", string(in.Progress)}, {"replaced by", in.ReplacedBy}, {"group", in.Group}, {"priority", in.Priority}, {"order key", in.OrderKey},
+	} {
+		if row[1] != "" {
+			t.row(row[0], row[1])
+		}
+	}
 	if in.ExitCode != nil {
 		t.row("exit code", fmt.Sprint(*in.ExitCode))
 	}

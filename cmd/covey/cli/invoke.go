@@ -22,15 +22,24 @@ type invocationCommands struct{ *session }
 
 type invokeFlags struct {
 	payloadFlags
-	requestID      string
-	key            string
-	execution      string
-	timeout        time.Duration
-	logs           bool
-	verbose        bool
-	async          bool
-	wait           bool
-	idempotencyKey string
+	requestID string
+	key       string
+	execution string
+	timeout   time.Duration
+	logs      bool
+	verbose   bool
+	async     bool
+	wait      bool
+	// options apply only to an asynchronous call.
+	options client.AsyncOptions
+}
+
+// groupFlags adds the flags that calls and a queue's messages share.
+func groupFlags(cmd *cobra.Command, what string, group, priority *string) {
+	cmd.Flags().StringVar(group, "group", "", "whose "+what+" it is, such as a customer ID; the groups of a queue take turns")
+	cmd.Flags().StringVar(priority, "priority", "", "high, normal or low; a waiting "+what+" of a higher priority goes first")
+	_ = cmd.RegisterFlagCompletionFunc("priority", cobra.FixedCompletions( // the flag exists
+		[]string{wire.PriorityHigh, wire.PriorityNormal, wire.PriorityLow}, cobra.ShellCompDirectiveNoFileComp))
 }
 
 // invokeCommand is `covey invoke`.
@@ -54,6 +63,8 @@ execution goes on. With --async, Covey prints the execution's name, for "covey e
   covey invoke thumbnail --file photo.jpg --attribute width=200 > thumb.jpg
   covey invoke shop/checkout -d '{}' --key customer-17
   covey invoke shop/report -d '{}' --async --idempotency-key report-2026-12
+  covey invoke shop/page -d '{}' --async --group customer-17 --priority high
+  covey invoke shop/index -d '{}' --async --delay 30s --idempotency-key doc-7 --replace
   covey invoke shop/order -d '{}' --async --execution order-17
   echo '{}' | covey invoke shop/checkout:canary -v`,
 		Args: exactly(1, "NAME"),
@@ -69,7 +80,11 @@ execution goes on. With --async, Covey prints the execution's name, for "covey e
 	f.BoolVarP(&in.verbose, "verbose", "v", false, "print the node, version, start type and timings to standard error")
 	f.BoolVar(&in.async, "async", false, "run the call in the background, and print its ID")
 	f.BoolVar(&in.wait, "wait", false, "wait until the asynchronous call has finished")
-	f.StringVar(&in.idempotencyKey, "idempotency-key", "", "treat calls with this key within ten minutes as one call (with --async)")
+	f.StringVar(&in.options.Key, "idempotency-key", "", "treat calls with this key within ten minutes as one call (with --async)")
+	f.BoolVar(&in.options.Replace, "replace", false, "take the place of the waiting call with the same --idempotency-key")
+	f.StringVar(&in.options.OrderKey, "order-key", "", "asynchronous calls with this key run one at a time, in order")
+	durationFlag(f, &in.options.Delay, "delay", 0, "how long to postpone the asynchronous call, up to 366d")
+	groupFlags(cmd, "asynchronous call", &in.options.Group, &in.options.Priority)
 	return cmd
 }
 
@@ -79,6 +94,9 @@ func (g invocationCommands) invoke(cmd *cobra.Command, in *invokeFlags, target s
 	app, name, qualifier, err := g.target(target)
 	if err != nil {
 		return err
+	}
+	if err := in.options.Validate(); err != nil {
+		return usagef("%v", err)
 	}
 	call := &client.Call{App: app, Function: name, Qualifier: qualifier, RequestID: in.requestID, Key: in.key, Logs: in.logs, Execution: in.execution}
 	call.Attributes, err = pairs("--attribute", in.attributes)
@@ -104,11 +122,11 @@ func (g invocationCommands) invoke(cmd *cobra.Command, in *invokeFlags, target s
 	if in.async {
 		return g.invokeAsync(ctx, c, call, in)
 	}
-	if in.wait || in.idempotencyKey != "" {
+	if in.wait || in.options != (client.AsyncOptions{}) {
 		if f, err := c.Function(ctx, app, name); err == nil && f.Current != nil && f.Current.Spec.Job {
 			return g.invokeAsync(ctx, c, call, in)
 		}
-		return usagef("--wait and --idempotency-key require --async")
+		return usagef("--wait, --delay, --group, --priority, --order-key, --replace and --idempotency-key require --async")
 	}
 	reply, err := c.InvokeTo(ctx, call, g.env.Stdout)
 	if e, ok := errors.AsType[*client.Error](err); ok && e.Code == wire.CodeAsyncOnly {
@@ -165,7 +183,7 @@ func (g invocationCommands) showReply(r *client.Reply, nodeName string) error {
 
 // invokeAsync submits an asynchronous call and optionally waits for its result.
 func (g invocationCommands) invokeAsync(ctx context.Context, c *client.Client, call *client.Call, in *invokeFlags) error {
-	accepted, err := c.Submit(ctx, call, client.AsyncOptions{Key: in.idempotencyKey})
+	accepted, err := c.Submit(ctx, call, in.options)
 	if err != nil {
 		return fmt.Errorf("invoke %s/%s: %w", call.App, call.Function, err)
 	}
@@ -207,13 +225,15 @@ const awaitedAttempts, awaitedBackoff = 3, 5 * time.Minute
 // await waits for a call to finish, and reports each failed attempt. After awaitedAttempts, it returns a function error.
 func (g invocationCommands) await(ctx context.Context, c *client.Client, app, id string) (*wire.Invocation, error) {
 	var failed uint32
+	var said string // the last reason
 	in, err := c.WatchInvocation(ctx, app, id, func(in *wire.Invocation) bool {
-		ended := in.Attempts
-		if in.Status == wire.InvocationRunning && ended > 0 {
-			ended--
+		postponed := in.Failures() == failed && in.Reason != said && !in.Next.IsZero()
+		said = in.Reason
+		if postponed {
+			g.say("the call is postponed by %v: %s", max(time.Until(in.Next), 0).Round(time.Second), cell(in.Reason))
 		}
-		if ended > failed {
-			failed = ended
+		if in.Failures() > failed {
+			failed = in.Failures()
 			next := "is running"
 			if in.Status != wire.InvocationRunning {
 				next = fmt.Sprint("begins in ", max(time.Until(in.Next), 0).Round(time.Second))

@@ -52,6 +52,8 @@ func (g sourceCommands) eventGroup(short string, readable sourceCommands) *cobra
 type publishFlags struct {
 	payloadFlags
 	id, key, kind, source, subject string
+	group, priority, dedup         string
+	replace                        bool
 	delay                          time.Duration
 }
 
@@ -71,6 +73,9 @@ standard input. When the command succeeds, a majority of the voters has stored i
 	f.StringVar(&p.subject, "subject", "", "subject of the event")
 	if g.kinds[0] == "queue" {
 		f.Var((*durationValue)(&p.delay), "delay", "how long to delay the delivery of a new message (default the queue's setting)")
+		f.StringVar(&p.dedup, "idempotency-key", "", "treat messages with this key within ten minutes as one message")
+		f.BoolVar(&p.replace, "replace", false, "take the place of the waiting message with the same --idempotency-key")
+		groupFlags(cmd, "message", &p.group, &p.priority)
 	}
 	return cmd
 }
@@ -80,7 +85,9 @@ func (g sourceCommands) publish(cmd *cobra.Command, c *client.Client, p *publish
 	if err != nil {
 		return err
 	}
-	event := wire.Publication{Event: wire.Event{ID: p.id, Key: p.key, ContentType: contentType}}
+	event := wire.Publication{
+		Event: wire.Event{ID: p.id, Key: p.key, ContentType: contentType, Group: p.group, Priority: p.priority}, Dedup: p.dedup, Replace: p.replace,
+	}
 	if p.contentType == "" && json.Valid(body) {
 		event.ContentType = "application/json"
 	}

@@ -79,7 +79,10 @@ type Execution struct {
 	Generation uint32 `protobuf:"varint,33,opt,name=generation,proto3" json:"generation,omitempty"`
 	Trial      *Trial `protobuf:"bytes,34,opt,name=trial,proto3" json:"trial,omitempty"`
 	// Why the last trial failed.
-	Refusal       string `protobuf:"bytes,35,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	Refusal string `protobuf:"bytes,35,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	// The group and the priority ("high" or "low") of the call that started it, which its own calls inherit.
+	Group         string `protobuf:"bytes,36,opt,name=group,proto3" json:"group,omitempty"`
+	Priority      string `protobuf:"bytes,37,opt,name=priority,proto3" json:"priority,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -355,6 +358,20 @@ func (x *Execution) GetTrial() *Trial {
 func (x *Execution) GetRefusal() string {
 	if x != nil {
 		return x.Refusal
+	}
+	return ""
+}
+
+func (x *Execution) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *Execution) GetPriority() string {
+	if x != nil {
+		return x.Priority
 	}
 	return ""
 }
@@ -1252,7 +1269,7 @@ var File_events_durable_durablepb_durable_proto protoreflect.FileDescriptor
 
 const file_events_durable_durablepb_durable_proto_rawDesc = "" +
 	"\n" +
-	"&events/durable/durablepb/durable.proto\x12\x10covey.durable.v1\"\x95\b\n" +
+	"&events/durable/durablepb/durable.proto\x12\x10covey.durable.v1\"\xc7\b\n" +
 	"\tExecution\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x18\n" +
@@ -1296,7 +1313,9 @@ const file_events_durable_durablepb_durable_proto_rawDesc = "" +
 	"generation\x18! \x01(\rR\n" +
 	"generation\x12-\n" +
 	"\x05trial\x18\" \x01(\v2\x17.covey.durable.v1.TrialR\x05trial\x12\x18\n" +
-	"\arefusal\x18# \x01(\tR\arefusal\"\x99\x01\n" +
+	"\arefusal\x18# \x01(\tR\arefusal\x12\x14\n" +
+	"\x05group\x18$ \x01(\tR\x05group\x12\x1a\n" +
+	"\bpriority\x18% \x01(\tR\bpriority\"\x99\x01\n" +
 	"\x05Trial\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x16\n" +
 	"\x06status\x18\x02 \x01(\tR\x06status\x12-\n" +

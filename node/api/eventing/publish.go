@@ -3,9 +3,11 @@
 package eventing
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
 	"math"
 	"net/http"
@@ -28,6 +30,7 @@ import (
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/api/submission"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -69,7 +72,7 @@ func (s *Messages) Routes() []rest.Route {
 		// are deduplicated for ten minutes. A full source answers 429.
 		{
 			Method: "POST", Path: source + "/events", Action: auth.Invoke, Handle: s.publishOne,
-			In: rest.Media("*/*"), Out: wire.List[wire.Published]{}, Status: 202, Params: "delay X-Covey-Key X-Covey-Request-Id traceparent",
+			In: rest.Media("*/*"), Out: wire.List[wire.Published]{}, Status: 202, Params: "delay X-Covey-Key X-Covey-Group X-Covey-Priority X-Covey-Request-Id traceparent",
 		},
 		// Publish publishes several events atomically. On success they are durable on a majority of voters. A full source
 		// answers 429.
@@ -145,10 +148,18 @@ func (s *Messages) publishOne(c *rest.Request) error {
 	if errors.Is(err, cloudevent.ErrNone) {
 		out = []publish.Event{{ContentType: rest.Header(c.R, "Content-Type"), Body: body, Attributes: external(c, attributesOf(c.R))}}
 	}
+	given, err := submission.FromHeaders(c.R)
+	if err != nil {
+		return err
+	}
+	if given.Replace {
+		return rest.BadRequest(wire.HeaderReplace + " is for calls; to replace a message, send it to …/events/batch with dedup and replace")
+	}
 	for i := range out {
 		e := &out[i]
-		if key := rest.Header(c.R, wire.HeaderKey); key != "" {
-			e.Key = key
+		key := cmp.Or(given.OrderKey, rest.Header(c.R, wire.HeaderKey), e.Key)
+		if err := submission.ApplyToEvent(e, wire.CallOptions{Group: given.Group, Priority: given.Priority, OrderKey: key}); err != nil {
+			return err
 		}
 		e.Delay = delay
 	}
@@ -194,7 +205,11 @@ func (s *Messages) publishBatch(c *rest.Request) error {
 	for i := range in.Events {
 		e := &in.Events[i]
 		out[i] = publish.Event{
-			ID: e.ID, Key: e.Key, ContentType: e.ContentType, Attributes: external(c, e.Attributes), Body: e.Content(), Delay: -1, Dedup: e.Dedup,
+			ID: e.ID, ContentType: e.ContentType, Attributes: external(c, e.Attributes), Body: e.Content(), Delay: -1,
+		}
+		options := wire.CallOptions{Group: e.Group, Priority: e.Priority, OrderKey: e.Key, Dedup: e.Dedup, Replace: e.Replace}
+		if err := submission.ApplyToEvent(&out[i], options); err != nil {
+			return fmt.Errorf("events[%d]: %w", i, err)
 		}
 		if e.ID != "" && !wire.ValidRequestID(e.ID) {
 			return rest.BadRequest("events[" + strconv.Itoa(i) + "]: the id must have at most 64 letters, digits, dots, underscores and hyphens")
@@ -305,7 +320,7 @@ func (s *Messages) eventOf(ctx context.Context, m *eventspb.Message, room *pageB
 func (s *Messages) readEvent(ctx context.Context, m *eventspb.Message, room *pageBudget) (wire.Event, error) {
 	e := wire.Event{
 		ID: m.GetId(), Key: m.GetKey(), ContentType: m.GetContentType(), Attributes: m.GetAttributes(),
-		Time: time.UnixMilli(m.GetTimeUnixMs()).UTC(),
+		Time: time.UnixMilli(m.GetTimeUnixMs()).UTC(), Group: m.GetGroup(), Priority: events.PriorityName(m.GetPriority()),
 	}
 	if m.GetContentType() == store.ChangeType {
 		s.renderChange(&e, m.GetBody(), room)

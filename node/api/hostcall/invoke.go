@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -64,17 +63,4 @@ func (s *Server) invoke(ctx context.Context, r *request) (*plugins.HostReply, er
 	reply := &plugins.HostReply{Body: body, Release: resp.Release}
 	reply.ContentType = resp.ContentType
 	return reply, nil
-}
-
-// submit enqueues an asynchronous invocation.
-func (s *Server) submit(ctx context.Context, r *request) (*plugins.HostReply, error) {
-	delay, err := r.millis(frame.OptionDelay, 0)
-	if err != nil {
-		return nil, err
-	}
-	id, err := s.cfg.Calls.Accept(ctx, &dispatch.Submission{Call: *requestOf(r), Delay: delay, Dedup: r.options[frame.OptionDedup]})
-	if err != nil {
-		return nil, err
-	}
-	return newReply(frame.OptionID, id), nil
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/internal/asserted"
+	"github.com/covey-dev/covey/node/api/submission"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -18,10 +19,15 @@ func (s *Server) send(ctx context.Context, r *request) (*plugins.HostReply, erro
 	// A function must not be able to forge the caller, depth or trace.
 	cause := r.cause()
 	attributes := asserted.Escape(r.attributes, func(name string) bool { return cause[name] != "" })
-	receipts, err := s.cfg.Publisher.Publish(ctx, r.source(), publish.Event{
-		Key: r.options[frame.OptionKey], ContentType: r.ContentType, Attributes: attributes, Body: r.Body,
-		Delay: delay, Dedup: r.options[frame.OptionDedup],
-	})
+	e := publish.Event{ContentType: r.ContentType, Attributes: attributes, Body: r.Body, Delay: delay}
+	options, err := r.callOptions()
+	if err != nil {
+		return nil, err
+	}
+	if err := submission.ApplyToEvent(&e, options); err != nil {
+		return nil, err
+	}
+	receipts, err := s.cfg.Publisher.Publish(ctx, r.source(), e)
 	if err != nil {
 		return nil, err
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/bucket"
-	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/events/table"
@@ -31,11 +30,6 @@ import (
 // Invoker runs functions. Package invoke implements it.
 type Invoker interface {
 	Invoke(ctx context.Context, req *plugins.Call) (*plugins.Result, error)
-}
-
-// Calls accepts asynchronous invocations.
-type Calls interface {
-	Accept(ctx context.Context, call *dispatch.Submission) (id string, err error)
 }
 
 // Publisher publishes events. [publish.Publisher] implements it.
@@ -109,6 +103,7 @@ func (s *Server) Serve(ctx context.Context, caller executor.Guest, call *plugins
 	}
 	if call.Op != frame.OpInvoke {
 		ctx = events.WithCause(ctx, r.cause())
+		ctx = events.WithParent(ctx, events.Parent{App: caller.App, Function: caller.Function, Queue: call.Queue, RequestID: call.RequestID, Depth: call.Depth})
 	}
 	return s.serveBudgeted(ctx, r)
 }
@@ -117,7 +112,8 @@ func (s *Server) Serve(ctx context.Context, caller executor.Guest, call *plugins
 func isOption(name string) bool {
 	switch name {
 	case frame.OptionTrace, frame.OptionKey, frame.OptionDedup, frame.OptionDelay, frame.OptionRevision, frame.OptionTTL,
-		frame.OptionOffset, frame.OptionLength, frame.OptionAfter, frame.OptionMax, frame.OptionUpload, frame.OptionPart:
+		frame.OptionOffset, frame.OptionLength, frame.OptionAfter, frame.OptionMax, frame.OptionUpload, frame.OptionPart,
+		frame.OptionGroup, frame.OptionPriority, frame.OptionReplace, frame.OptionWait, frame.OptionApp:
 		return true
 	}
 	return false
@@ -155,20 +151,25 @@ type operation struct {
 }
 
 var operations = map[string]operation{
-	frame.OpInvoke: {[]string{"function"}, permission.Invoke, (*Server).invoke},
-	frame.OpSubmit: {[]string{"function"}, permission.Invoke, (*Server).submit},
-	frame.OpSend:   {[]string{"queue", "topic", "bus", "stream"}, permission.Send, (*Server).send},
-	frame.OpGet:    {[]string{"table", "bucket"}, permission.Get, (*Server).item},
-	frame.OpPut:    {[]string{"table", "bucket"}, permission.Put, (*Server).item},
-	frame.OpDelete: {[]string{"table", "bucket"}, permission.Delete, (*Server).item},
-	frame.OpList:   {[]string{"table", "bucket"}, permission.Scan, (*Server).item},
-	frame.OpUpload: {[]string{"bucket"}, permission.Put, (*Server).item},
-	frame.OpAbort:  {[]string{"bucket"}, permission.Put, (*Server).item},
+	frame.OpInvoke:    {[]string{"function"}, permission.Invoke, (*Server).invoke},
+	frame.OpSubmit:    {[]string{"function"}, permission.Invoke, (*Server).submit},
+	frame.OpSubmitAll: {[]string{"function"}, permission.Invoke, (*Server).submitAll},
+	frame.OpSend:      {[]string{"queue", "topic", "bus", "stream"}, permission.Send, (*Server).send},
+	frame.OpGet:       {[]string{"table", "bucket"}, permission.Get, (*Server).item},
+	frame.OpPut:       {[]string{"table", "bucket"}, permission.Put, (*Server).item},
+	frame.OpDelete:    {[]string{"table", "bucket"}, permission.Delete, (*Server).item},
+	frame.OpList:      {[]string{"table", "bucket"}, permission.Scan, (*Server).item},
+	frame.OpUpload:    {[]string{"bucket"}, permission.Put, (*Server).item},
+	frame.OpAbort:     {[]string{"bucket"}, permission.Put, (*Server).item},
 }
 
 // route parses the target, which is KIND/NAME[@APP][/KEY] or a function's NAME[@APP][:QUALIFIER],
 // and authorizes the call.
 func (s *Server) route(ctx context.Context, r *request) (*plugins.HostReply, error) {
+	if serve, ok := callOperations[r.Op]; ok {
+		r.on = permission.Request{Kind: "function", App: cmp.Or(r.options[frame.OptionApp], r.caller.App), Action: permission.Invoke}
+		return serve(s, ctx, r)
+	}
 	op, ok := operations[r.Op]
 	if !ok {
 		return nil, problem(frame.ErrorUnknownOperation, "there is no host call %q here", r.Op)

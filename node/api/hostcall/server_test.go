@@ -19,6 +19,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/cluster/state/statetest"
 	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/async"
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/events/bucket/buckettest"
 	"github.com/covey-dev/covey/events/dispatch"
@@ -63,9 +64,17 @@ func open(t *testing.T) *fixture {
 	}
 	plane := eventstest.New(t, nil)
 	n := &fixture{t: t, store: store, plane: plane}
-	var err error
+	calls, err := async.New(async.Config{
+		Log: plane, Store: plane, Inspector: plane, Blobs: noBlobs{}, View: store.View, Fresh: consistent{store}.Consistent, Clock: clock.System{},
+		Rules: func(string) *dispatch.Rule { return nil },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	store.Node("solo")
+	store.Deploy("shop", "report", nil)
 	n.Server, err = New(Config{
-		Invoker: n, Calls: n, Publisher: publish.New(n.plane, noBlobs{}, store, clock.System{}),
+		Invoker: n, Calls: recorder{calls, n}, Publisher: publish.New(n.plane, noBlobs{}, store, clock.System{}),
 		Tables: table.New(n.plane), Typed: typed.New(plane, consistent{store}, time.Now),
 		Buckets: bucket.New(n.plane, buckettest.NewBlobs(), clock.System{}), View: store.View, Guard: &auth.Guard{View: store.View}, MaxBody: 6 << 20,
 	})
@@ -97,9 +106,15 @@ func (n *fixture) Invoke(_ context.Context, req *plugins.Call) (*plugins.Result,
 	return nil, fmt.Errorf("%w %s/%s", plugins.ErrNotFound, req.App, req.Function)
 }
 
-func (n *fixture) Accept(_ context.Context, call *dispatch.Submission) (string, error) {
-	n.calls = append(n.calls, call)
-	return call.RequestID, nil
+// recorder notes the calls that are submitted singly.
+type recorder struct {
+	*async.Calls
+	n *fixture
+}
+
+func (r recorder) Accept(ctx context.Context, call *dispatch.Submission) (string, error) {
+	r.n.calls = append(r.n.calls, call)
+	return r.Calls.Accept(ctx, call)
 }
 
 // ask makes a host call as a function of app shop. Options are pairs.
@@ -254,13 +269,15 @@ func TestEveryOperationObeysPermissions(t *testing.T) {
 	}
 	n := open(t)
 	n.must(frame.OpPut, "bucket/pictures/in/1", "picture")
+	id := n.must(frame.OpSubmit, "report", "").Attributes.Get(frame.OptionID)
 	n.permissions = &clusterpb.Permissions{Rules: []string{"bucket/pictures/in/: get"}}
-	declared := regexp.MustCompile(`\tOp[A-Z]\w+ += "(\w+)"`).FindAllSubmatch(source, -1)
-	if len(declared) != len(operations) {
-		t.Fatalf("the protocol has %d operations, and %d have a rule", len(declared), len(operations))
-	}
+	declared := regexp.MustCompile(`\tOp[A-Z]\w+ += "([\w-]+)"`).FindAllSubmatch(source, -1)
 	for _, m := range declared {
 		op := string(m[1])
+		if _, ruled := operations[op]; !ruled && op != frame.OpProgress { // which changes only the caller's own status
+			_, err := n.ask(op, id, "{}")
+			n.wantFailure(map[bool]string{true: frame.ErrorDenied, false: frame.ErrorUnknownOperation}[callOperations[op] != nil], err)
+		}
 		for _, kind := range operations[op].kinds {
 			for _, target := range map[string][]string{
 				"function": {"other", "other:live", "other@bank"},

@@ -245,6 +245,12 @@ func (in *exchange) admitLambda() (auth.Principal, error) {
 	if in.name == "" && caller.IsFunction() {
 		return caller, in.hold().Assign(budget.App, string(in.app)) // GetAccountSettings names no resource
 	}
+	if f := caller.Function; f != nil && in.action == stopExecution {
+		q.Action = permission.Manage
+		if in.s.Control.View().Permits(f.Version.App, state.PermissionsOf(f.Config), q) != nil {
+			q.Action = permission.Invoke
+		}
+	}
 	if f := caller.Function; f == nil || in.action != ownExecution {
 		err = caller.May(auth.Invoke, q)
 	} else if f.Version.App != in.app || f.Version.Function != in.name {

@@ -42,8 +42,8 @@ func (s Executions) Routes() []rest.Route {
 		// Execution describes an execution, with a timeline of its latest events. Inputs, results and callback IDs
 		// also need the invoke scope.
 		{Method: "GET", Path: execution, Action: auth.Read, Handle: s.show, Out: wire.ExecutionDetail{}, Params: "marker max"},
-		// StopExecution ends an execution, unless it has ended. It does not interrupt a running step.
-		{Method: "POST", Path: execution + "/stop", Action: auth.Deploy, Handle: s.change(durable.Stopped), In: wire.ExecutionChange{}, Out: wire.Execution{}},
+		// StopExecution ends an execution, unless it has ended. It does not interrupt a running step. Whoever may start one may stop it.
+		{Method: "POST", Path: execution + "/stop", Action: auth.Invoke, Audited: true, Handle: s.change(durable.Stopped), In: wire.ExecutionChange{}, Out: wire.Execution{}},
 		// PauseExecution stops invoking the function for an open execution. Its timers and callbacks go on.
 		{Method: "POST", Path: execution + "/pause", Action: auth.Deploy, Handle: s.change(durable.Paused), In: wire.ExecutionChange{}, Out: wire.Execution{}},
 		// ResumeExecution continues a paused or failed execution, or moves an open one to another version. Finished steps do

@@ -30,7 +30,7 @@ func dateOf(unixMs int64) time.Time {
 func executionView(x *durablepb.Execution) wire.Execution {
 	out := wire.Execution{
 		App: x.App, Function: x.Function, Version: x.Version, Name: x.Name, ARN: durable.ARN(x), Status: strings.ToLower(x.Status),
-		Started: dateOf(x.StartMs), Ended: dateOf(x.EndMs), Invocation: x.GetInvocation().GetRequestId(),
+		Started: dateOf(x.StartMs), Ended: dateOf(x.EndMs), Invocation: x.GetInvocation().GetRequestId(), Group: durable.GroupOf(x),
 	}
 	if x.EndMs == 0 {
 		out.Failures = x.Failures

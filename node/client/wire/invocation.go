@@ -98,6 +98,14 @@ func (i *Invocation) Done() bool {
 	return i.Status != InvocationWaiting && i.Status != InvocationRunning
 }
 
+// Failures returns how many attempts of an unfinished call have failed.
+func (i *Invocation) Failures() uint32 {
+	if i.Status == InvocationRunning && i.Attempts > 0 {
+		return i.Attempts - 1
+	}
+	return i.Attempts
+}
+
 // Invocations is a list of calls.
 type Invocations struct {
 	List[Invocation]

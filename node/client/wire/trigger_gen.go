@@ -165,7 +165,7 @@ type SourceSpec struct {
 	Ordered bool `json:"ordered,omitempty"`
 	// Drop a message of an SQS client if one with the same body arrived in the last ten minutes.
 	Deduplicate bool `json:"deduplicate,omitempty"`
-	// How long to delay the delivery of a new message (at most 7d).
+	// How long to delay the delivery of a new message (at most 366d).
 	DelayMS uint64 `json:"delay_ms,omitempty"`
 	// How long a received message stays hidden from other consumers (default 30s; at most 12h).
 	VisibilityTimeoutMS uint64 `json:"visibility_timeout_ms,omitempty"`

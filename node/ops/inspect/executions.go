@@ -53,6 +53,28 @@ func executionAlert(p durable.Problem) wire.Alert {
 	return wire.Alert{
 		Function: fmt.Sprintf("%s/%s", f.App, f.Function),
 		Severity: wire.Warning, Text: text,
-		Remedy: fmt.Sprintf("deploy a fix and run `covey dlq redrive run/%s --app %s`, or accept the failure with `covey dlq purge run/%[1]s --app %[2]s`", f.Function, f.App),
+		Remedy: failureRemedy(p),
 	}
+}
+
+// failureRemedy names only commands that can work for the oldest of a function's failed executions.
+func failureRemedy(p durable.Problem) string {
+	f, x := p.Function, p.Oldest
+	accept := fmt.Sprintf("accept the failure with `covey dlq purge run/%s --app %s`", f.Function, f.App)
+	if p.Way == durable.NoWay {
+		return "the first cannot be resumed; start it again under another name, and " + accept
+	}
+	first := "fix the cause"
+	if x.Refusal != "" { // the same attempt would fail again
+		first = fmt.Sprintf("resuming %s on the same code was refused, so deploy code that can go on from its history", x.Name)
+	}
+	resume := fmt.Sprintf("covey dlq redrive run/%s --app %s", f.Function, f.App)
+	switch p.Way {
+	case durable.ByLargerHistory:
+		first = fmt.Sprintf("raise the limit with `covey app limits %s --max-history SIZE`", f.App)
+		fallthrough
+	case durable.ByConfirmation:
+		resume = fmt.Sprintf("covey execution resume %s/%s --status %s", f.App, f.Function, strings.ToLower(x.Status))
+	}
+	return fmt.Sprintf("%s and run `%s`, or %s", first, resume, accept)
 }

@@ -60,6 +60,8 @@ func (i *Interceptor) Attach(g executor.Guest) executor.Attachment {
 		caller.Depth = parent.Depth + 1
 		caller.Trace = parent.Trace
 		caller.Backlog = parent.Backlog
+		caller.Queue = parent.Queue
+		caller.RequestID = parent.RequestID
 		return caller
 	})
 	region := cmp.Or(g.Env["AWS_REGION"], g.Env["AWS_DEFAULT_REGION"], arn.Region)
@@ -86,7 +88,10 @@ func (i *Interceptor) WithCause(service http.Handler) http.Handler {
 			if caller.Trace != "" {
 				cause[events.AttrTrace] = caller.Trace
 			}
-			r = r.WithContext(events.WithCause(r.Context(), cause))
+			parent := events.Parent{
+				App: string(caller.Version.App), Function: string(caller.Version.Function), Queue: caller.Queue, RequestID: caller.RequestID, Depth: caller.Depth - 1,
+			}
+			r = r.WithContext(events.WithParent(events.WithCause(r.Context(), cause), parent))
 		}
 		service.ServeHTTP(w, r)
 	})

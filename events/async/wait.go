@@ -1,0 +1,49 @@
+package async
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/backoff"
+)
+
+// AnyFailures makes Wait outlast all of a call's attempts.
+const AnyFailures = math.MaxInt32
+
+// needlessWakePause follows a wait that has ended early with nothing to report, as it does with a leader of an earlier build.
+const needlessWakePause = 100 * time.Millisecond
+
+// Wait follows a call from the status that [Calls.Status] has returned. It returns a new one as soon as
+// the call has ended, or more than so many of its attempts have failed.
+// Otherwise it returns the present status after limit, which events.MaxWait caps, or the last one when ctx is done.
+func (c *Calls) Wait(ctx context.Context, app string, s *Status, limit time.Duration, failures uint32) (_ *Status, err error) {
+	deadline := time.Now().Add(min(limit, events.MaxWait))
+	id := s.ID
+	pending := func() bool { return err == nil && s.Live() && s.failures() <= failures && time.Now().Before(deadline) }
+	for woken := false; pending(); woken = true {
+		if woken && !backoff.Sleep(ctx, needlessWakePause) {
+			return s, nil
+		}
+		m := s.stored
+		err = c.cfg.Store.Await(ctx, &eventspb.BrowseRequest{
+			Prefix: m.GetQueue(), Id: m.GetMessage().GetId(), WaitMs: time.Until(deadline).Milliseconds() + 1, WaitAttempt: failures + 1 + m.GetLost(),
+		})
+		last := s
+		if err == nil {
+			s, err = c.Status(ctx, app, id)
+		} else {
+			err = fmt.Errorf("wait for call %s: %w", id, err)
+		}
+		if err != nil && ctx.Err() != nil {
+			return last, nil
+		}
+	}
+	return s, err
+}
+
+// failures returns how many attempts of a live call have failed.
+func (s *Status) failures() uint32 { return s.stored.GetAttempt() - s.stored.GetLost() - 1 }

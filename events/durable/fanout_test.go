@@ -1,0 +1,176 @@
+package durable
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/events/dispatch"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/feature"
+	"github.com/covey-dev/covey/plugins"
+)
+
+func raise(e plugins.FunctionError) *plugins.Result { return &plugins.Result{FunctionError: &e} }
+
+func TestChainedCallFollowsTheRetriesOfItsCalleesTrigger(t *testing.T) {
+	twice := &dispatch.Retry{Attempts: 2, MinBackoff: 5 * time.Second, MaxBackoff: 5 * time.Second, FreeDelays: true, MaxAge: time.Minute}
+	for name, tc := range map[string]struct {
+		retry   *dispatch.Retry
+		failure plugins.FunctionError
+		calls   int
+		pause   time.Duration
+	}{
+		"no trigger":          {nil, plugins.FunctionError{Type: "Down"}, 1, 0},
+		"a trigger":           {twice, plugins.FunctionError{Type: "Down"}, 2, 5 * time.Second},
+		"a final error":       {twice, plugins.FunctionError{Type: "Bad", Final: true}, 1, 0},
+		"delays, for its age": {twice, plugins.FunctionError{Type: "Later", RetryAfter: 19 * time.Second}, 4, 19 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(f *fixture) {
+				f.retry.Store(tc.retry)
+				in := f.begin("a")
+				in.checkpoint(chained("i", "plain"))
+				call := f.next(0)
+				in.reply(pending)
+				for range tc.calls - 1 {
+					call.reply(raise(tc.failure))
+					call = f.next(tc.pause)
+					f.equal(call.call.Function, "plain")
+				}
+				call.reply(raise(tc.failure))
+				f.equal(statuses(f.next(0).InitialExecutionState), "i:FAILED")
+			})
+		})
+	}
+}
+
+// item returns the updates that start an item of the map m, whose call has the item's ID after "call-".
+func item(id string) []string {
+	return []string{id + ` CONTEXT START "ParentId":"m","SubType":"MapIteration"`, chained("call-"+id, "plain") + `,"ParentId":"` + id + `"`}
+}
+
+const noLuck = `"Error":{"ErrorMessage":"no luck"}`
+
+func TestRepairRepeatsOnlyTheFailedItemsOfAMapThatEndedTheExecution(t *testing.T) {
+	simulate(t, func(f *fixture) {
+		in := f.begin("a")
+		in.checkpoint(`m CONTEXT START "SubType":"Map"`)
+		calls := map[string]*invocation{}
+		for _, id := range []string{"good", "bad", "late", "latebad", "slow"} {
+			in.checkpoint(item(id)...)
+			calls[id] = f.next(0)
+		}
+		calls["good"].reply("1")
+		calls["bad"].reply(raise(plugins.FunctionError{Message: "no luck"}))
+		in.reply(pending)
+		in = f.next(0)
+		in.checkpoint("good CONTEXT SUCCEED", "bad CONTEXT FAIL "+noLuck, `m CONTEXT SUCCEED "Payload":"{\"completionReason\":\"FAILURE_TOLERANCE_EXCEEDED\"}"`)
+		in.reply(bug)
+		calls["late"].reply("2")
+		calls["latebad"].reply(raise(plugins.FunctionError{Message: "no luck"}))
+		f.equal(f.letters(), "[Bug]")
+
+		repaired := f.repair(in.ref, "")
+		f.next(0).reply(pending)
+		f.ok(repaired())
+		in = f.next(0)
+		f.equal(statuses(in.InitialExecutionState), "m:STARTED good:SUCCEEDED bad:STARTED late:STARTED call-late:SUCCEEDED latebad:STARTED slow:STARTED")
+		for _, id := range []string{"bad", "latebad"} {
+			in.checkpoint(item(id)[1])
+			again := f.next(0)
+			f.equal(again.call.RequestID, calls[id].call.RequestID)
+			again.reply("3")
+		}
+		in.checkpoint(item("slow")[1])
+		f.quiet(10 * time.Second) // its first call still runs
+		calls["slow"].reply("4")
+		f.quiet(10 * time.Second)
+		in.reply(pending)
+		f.has(statuses(f.next(0).InitialExecutionState), "call-bad:SUCCEEDED", "call-latebad:SUCCEEDED", "call-slow:SUCCEEDED")
+	})
+}
+
+func TestRepairReopensAMapOnlyIfItsFailureEndedTheExecution(t *testing.T) {
+	const raised, reopened = `{"Status":"FAILED",` + noLuck + `}`, "m:STARTED x:STARTED y:SUCCEEDED"
+	for name, tc := range map[string]struct {
+		result, end string
+		after       []string
+		want        string
+	}{
+		"it gave up":          {`{"completionReason":"FAILURE_TOLERANCE_EXCEEDED"}`, bug, nil, reopened},
+		"the same in Python":  {`{"t":"br","v":{"completionReason":{"t":"s","v":"FAILURE_TOLERANCE_EXCEEDED"}}}`, bug, nil, reopened},
+		"the code raised":     {`{"completionReason":"ALL_COMPLETED"}`, raised, nil, reopened},
+		"a first success won": {`{"all":["FAILURE_TOLERANCE_EXCEEDED"],"completionReason":"MIN_SUCCESSFUL_REACHED"}`, bug, nil, "m:SUCCEEDED"},
+		"the code went on":    {`{"completionReason":"FAILURE_TOLERANCE_EXCEEDED"}`, raised, []string{"refund STEP SUCCEED"}, "m:SUCCEEDED refund:SUCCEEDED"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(f *fixture) {
+				in := f.begin("a")
+				const inMap = `"ParentId":"m","SubType":"ParallelBranch"`
+				in.checkpoint(`m CONTEXT START "SubType":"Parallel"`, "x CONTEXT FAIL "+inMap+","+noLuck, "y CONTEXT SUCCEED "+inMap)
+				in.checkpoint(append([]string{fmt.Sprintf(`m CONTEXT SUCCEED "Payload":%q`, tc.result)}, tc.after...)...)
+				in.reply(tc.end)
+				f.redrive()
+				f.next(0).reply(pending)
+				f.equal(statuses(f.next(0).InitialExecutionState), tc.want)
+			})
+		})
+	}
+}
+
+func TestCallsOfAnExecutionCountInItsGroup(t *testing.T) {
+	both := &eventspb.GroupInfo{Succeeded: 1, Failed: 1}
+	for name, tc := range map[string]struct {
+		given, group string
+		features     []string
+		want         *eventspb.GroupInfo
+	}{
+		"its own":           {"", "order:a", feature.Known(), both},
+		"an inherited one":  {"acme", "acme", feature.Known(), both},
+		"during an upgrade": {"", "order:a", nil, &eventspb.GroupInfo{}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(f *fixture) {
+				member := f.cluster.View().Member("solo").WithFeatures(tc.features)
+				f.cluster.Do(&clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: member}}})
+				call := plugins.NewCall("", "shop", "order", "", nil)
+				call.Execution, call.Detach, call.Group = "a", true, tc.given
+				_, err := f.Invoke(f.Context(), f.cluster.View().Function("shop", "order").Newest(), &call)
+				f.ok(err)
+				in := f.next(0)
+				in.checkpoint(chained("good", "plain"))
+				f.next(0).reply("1")
+				in.checkpoint(chained("c", "child"))
+				child := f.next(0)
+				child.checkpoint(chained("bad", "plain"))
+				f.next(0).reply(raise(plugins.FunctionError{Type: "Down"}))
+				child.reply(succeeded)
+				in.reply(succeeded)
+				counts, err := f.broker.CountGroup(f.Context(), "shop", tc.group, time.Second)
+				f.ok(err)
+				counts.Queues = nil
+				f.equal(counts, tc.want)
+			})
+		})
+	}
+}
+
+func TestProblemSaysWhatCanResumeAnExecution(t *testing.T) {
+	for step, want := range map[string]Way{`s STEP SUCCEED "Name":"charge"`: ByRedrive, "s STEP SUCCEED": ByConfirmation} {
+		t.Run(step, func(t *testing.T) {
+			simulate(t, func(f *fixture) {
+				in := f.begin("a")
+				in.checkpoint(step)
+				in.reply(bug)
+				found, err := f.Problems(f.Context())
+				f.ok(err)
+				f.equal([]any{found[0].Way, found[0].Oldest.GetName()}, []any{want, "a"})
+				f.quiet(110 * time.Second)
+				found, err = f.Problems(f.Context())
+				f.equal([]any{found[0].Way, err}, []any{NoWay, nil})
+			})
+		})
+	}
+}

@@ -1,0 +1,139 @@
+package submission
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"unicode/utf8"
+
+	"golang.org/x/net/http/httpguts"
+
+	"github.com/covey-dev/covey/events/dispatch"
+	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
+)
+
+// maxRefusal limits the reason for refusing one call, which may quote its payload.
+const maxRefusal = 1 << 10
+
+// Bulk is a request with several calls of one function.
+type Bulk struct {
+	wire.Submissions
+	// Shared has what the calls have in common, except for their attributes.
+	Shared plugins.Call
+	// NameObjects authorizes the input and the output of a call, and sets them.
+	NameObjects func(call *dispatch.Submission, input, output *wire.ObjectRef) error
+}
+
+// Store stores calls together. Package async implements it.
+type Store interface {
+	AcceptAll(ctx context.Context, key string, calls []*dispatch.Submission) (refused []error, err error)
+}
+
+// Submit stores the calls that are valid. It also returns why it has refused each call, or nil.
+func (b *Bulk) Submit(ctx context.Context, store Store) (out wire.Submitted, refused []error, _ error) {
+	if err := checkRequest(b.Submissions); err != nil {
+		return out, nil, err
+	}
+	attributes, err := headerAttributes(b.Attributes)
+	if err != nil {
+		return out, nil, err
+	}
+	shared := b.Shared
+	shared.Supply(attributes)
+	refused = make([]error, len(b.Calls))
+	var calls []*dispatch.Submission
+	var places []int // of those calls in the request
+	for i, one := range b.Calls {
+		call := &dispatch.Submission{Call: shared, Watched: b.Watched, InputName: one.Name}
+		call.RequestID = one.ID
+		call.ContentType = cmp.Or(one.ContentType, "application/json")
+		call.Body = one.Body
+		call.Key = one.RoutingKey
+		if err := b.NameObjects(call, one.Input, one.Output); err != nil {
+			return out, nil, err
+		}
+		if refused[i] = Apply(call, one.CallOptions); refused[i] == nil {
+			calls = append(calls, call)
+			places = append(places, i)
+		}
+	}
+	if len(calls) > 0 {
+		reasons, err := store.AcceptAll(ctx, b.Key, calls)
+		if err != nil {
+			return out, nil, err
+		}
+		for n, i := range places {
+			refused[i] = reasons[n]
+			if calls[n].Duplicate {
+				out.Duplicates = append(out.Duplicates, wire.DuplicateSubmission{ID: b.Calls[i].ID, Original: calls[n].RequestID})
+			}
+		}
+	}
+	for i, why := range refused {
+		if why != nil {
+			detail := rest.FailureOf(why).Detail
+			out.Refused = append(out.Refused, wire.RefusedSubmission{ID: b.Calls[i].ID, Reason: strings.ToValidUTF8(detail[:min(len(detail), maxRefusal)], "")})
+		}
+	}
+	return out, refused, nil
+}
+
+// checkRequest applies the limits of a request.
+func checkRequest(in wire.Submissions) error {
+	if in.Key == "" {
+		return invalid("key must be set, so that a retry does not repeat the calls")
+	}
+	if len(in.Calls) == 0 || len(in.Calls) > wire.MaxSubmissions {
+		return invalid("calls must have 1 to %d calls", wire.MaxSubmissions)
+	}
+	total := 0
+	for i, call := range in.Calls {
+		total += len(call.Body)
+		switch {
+		case !wire.ValidRequestID(call.ID):
+			return invalid("the id of call %d is not a request ID", i)
+		case !httpguts.ValidHeaderFieldValue(call.ContentType):
+			return invalid("the content type of call %d is not valid in a header", i)
+		case !ValidInputName(call.Name):
+			return invalid("the name of call %d must have up to %d bytes of UTF-8", i, frame.MaxFileName)
+		case len(call.Body) > wire.MaxSubmittedBody || total > wire.MaxSubmittedBytes:
+			return errdefs.New(errdefs.ErrTooLarge,
+				fmt.Sprintf("a payload may have %d bytes, and all together %d; give a larger one a request of its own", wire.MaxSubmittedBody, wire.MaxSubmittedBytes))
+		}
+	}
+	return nil
+}
+
+// ValidInputName reports whether a message and a variable can hold a name.
+func ValidInputName(name string) bool {
+	return len(name) <= frame.MaxFileName && utf8.ValidString(name) && !strings.ContainsRune(name, 0)
+}
+
+// maxAttributeBytes bounds the attributes that each of the calls stores.
+const maxAttributeBytes = 32 << 10
+
+// headerAttributes returns attributes as [rest.Attributes] would have read them from a single call. It refuses what no
+// header can hold, because stored messages and web apps rely on that.
+func headerAttributes(given map[string]string) (map[string]string, error) {
+	all := make(map[string]string, len(given))
+	size := 0
+	for name, value := range given {
+		if !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(value) {
+			return nil, invalid("attribute %.80q is not valid in a header", name)
+		}
+		size += len(name) + len(value)
+		all[strings.ToLower(name)] = value
+	}
+	if len(all) < len(given) {
+		return nil, invalid("the names of two attributes differ only in case")
+	}
+	if size > maxAttributeBytes {
+		return nil, invalid("the attributes have %d bytes; the limit is %d", size, maxAttributeBytes)
+	}
+	return all, nil
+}

@@ -1,0 +1,82 @@
+// Package submission translates between the API's form of an asynchronous call and that of package events.
+// HTTP requests and the host calls of functions both pass through it, so they take the same options within the
+// same limits, and show the same status. It authorizes nothing.
+package submission
+
+import (
+	"fmt"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/dispatch"
+	"github.com/covey-dev/covey/events/publish"
+	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// FromHeaders returns the options in a request's headers. They are not validated yet.
+func FromHeaders(r *http.Request) (o wire.CallOptions, err error) {
+	o.Group = rest.Header(r, wire.HeaderGroup)
+	o.Priority = rest.Header(r, wire.HeaderPriority)
+	o.OrderKey = rest.Header(r, wire.HeaderOrderKey)
+	o.Dedup = rest.Header(r, wire.HeaderIdempotencyKey)
+	if text := rest.Header(r, wire.HeaderDelay); text != "" {
+		if o.DelayMS, err = strconv.ParseInt(text, 10, 64); err != nil {
+			return o, invalid("%s must be a number of milliseconds, up to 366 days", wire.HeaderDelay)
+		}
+	}
+	o.Replace, err = Flag(wire.HeaderReplace, rest.Header(r, wire.HeaderReplace))
+	return o, err
+}
+
+// Flag parses the value of an option that is true or false. Empty means false.
+func Flag(name, value string) (bool, error) {
+	if value != "" && value != "true" && value != "false" {
+		return false, invalid("%s must be true or false, not %.40q", name, value)
+	}
+	return value == "true", nil
+}
+
+// RefuseOptions returns an error if the request for a synchronous call has a header that only an asynchronous one can honor.
+func RefuseOptions(r *http.Request) error {
+	for _, name := range [...]string{wire.HeaderOutput, wire.HeaderGroup, wire.HeaderPriority, wire.HeaderOrderKey, wire.HeaderReplace} {
+		if rest.Header(r, name) != "" {
+			return invalid("%s needs an asynchronous call", name)
+		}
+	}
+	return nil
+}
+
+// Apply validates options, and gives them to a call.
+func Apply(call *dispatch.Submission, o wire.CallOptions) error {
+	if err := o.Validate(); err != nil {
+		return invalid("%v", err)
+	}
+	call.Group = o.Group
+	call.Priority = events.PriorityName(events.ParsePriority(o.Priority))
+	call.OrderKey = o.OrderKey
+	call.Dedup = o.Dedup
+	call.Replace = o.Replace
+	call.Delay = time.Duration(o.DelayMS) * time.Millisecond
+	return nil
+}
+
+// ApplyToEvent validates options, and gives them to an event. It leaves the event's delay, which has a default.
+func ApplyToEvent(e *publish.Event, o wire.CallOptions) error {
+	if err := o.Validate(); err != nil {
+		return invalid("%v", err)
+	}
+	e.Group = o.Group
+	e.Priority = events.ParsePriority(o.Priority)
+	e.Key = o.OrderKey
+	e.Dedup = o.Dedup
+	e.Replace = o.Replace
+	return nil
+}
+
+func invalid(format string, args ...any) error {
+	return errdefs.New(errdefs.ErrInvalid, fmt.Sprintf(format, args...))
+}

@@ -1,0 +1,22 @@
+package submission
+
+import (
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/async"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// Status returns the API's form of a call's status.
+func Status(app state.AppName, s *async.Status) wire.Invocation {
+	var output *wire.ObjectRef
+	if to := s.Output; to != nil {
+		output = &wire.ObjectRef{Bucket: to.Bucket, Key: to.Key, ETag: to.ETag}
+	}
+	return wire.Invocation{
+		ID: s.ID, App: string(app), Function: s.Function, Version: s.Version, Status: s.Status, Attempts: s.Attempts, LostNodes: s.LostNodes, Reason: s.Reason,
+		Accepted: s.Accepted, Next: s.Next, Finished: s.Finished, Node: s.Node, Took: wire.Duration(s.Took),
+		HTTPStatus: s.HTTPStatus, ContentType: s.ContentType, Bytes: s.Bytes, Error: s.Error, Job: s.Job, ExitCode: s.ExitCode,
+		InputSHA256: s.Input, Dropped: s.Dropped, Final: s.Final, Name: s.Name, Output: output, StartedExecution: s.StartedExecution,
+		Group: s.Group, Priority: s.Priority, OrderKey: s.OrderKey, Progress: s.Progress, ReplacedBy: s.ReplacedBy,
+	}
+}

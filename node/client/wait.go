@@ -1,0 +1,74 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+const (
+	// A request that waits is answered as soon as there is news. The first ones are short, so that a
+	// watcher soon sees what is no news, such as a delay that the handler has asked for.
+	firstWait, longestWait = time.Second, 30 * time.Second
+	// These bound the pause after a request that has failed, or that a node has answered early without news.
+	minPollInterval, maxPollInterval = 20 * time.Millisecond, 2 * time.Second
+)
+
+// WaitInvocation blocks until an asynchronous invocation finishes or ctx is done. After its
+// first answer it outlasts outages, as a job does.
+func (c *Client) WaitInvocation(ctx context.Context, app, id string) (*wire.Invocation, error) {
+	return c.WatchInvocation(ctx, app, id, func(*wire.Invocation) bool { return true })
+}
+
+// WatchInvocation is WaitInvocation, but passes unfinished statuses to goOn: the first, one after each failed
+// attempt, and one at least every 30 seconds. If goOn returns false, it returns that status.
+func (c *Client) WatchInvocation(ctx context.Context, app, id string, goOn func(*wire.Invocation) bool) (*wire.Invocation, error) {
+	query := url.Values{}
+	return follow(ctx, c, invocationPath(app, id), query, func(in *wire.Invocation) bool {
+		query.Set("failures", strconv.Itoa(int(in.Failures())))
+		return !in.Done() && goOn(in)
+	})
+}
+
+// follow reads a resource whose route takes the parameter wait, until goOn returns false or ctx is done. goOn may
+// change query. If a later request fails, follow returns the last answer with the error.
+func follow[T any](ctx context.Context, c *Client, path string, query url.Values, goOn func(*T) bool) (*T, error) {
+	last, err := get[T](ctx, c, path)
+	if err != nil || !goOn(last) {
+		return last, err
+	}
+	wait, pause := firstWait, minPollInterval
+	for polls := false; ; {
+		query.Set("wait", wait.String())
+		req := &request{method: http.MethodGet, path: path, idempotent: true, longPoll: true}
+		if !polls {
+			req.path = withQuery(path, query)
+		}
+		next, began := new(T), time.Now()
+		switch err := c.fetchWith(ctx, req, nil, next); {
+		case ctx.Err() != nil:
+			return last, ctx.Err()
+		case err == nil && !goOn(next):
+			return next, nil
+		case err == nil:
+			last = next
+		case !polls && refusedWith(err, wire.CodeBadRequest): // a node of an earlier build, during an upgrade
+			polls = true
+		case !errors.Is(err, ErrUnavailable) && !errors.As(err, new(*UnknownOutcomeError)):
+			return last, err
+		}
+		if time.Since(began) >= wait {
+			wait = min(2*wait, longestWait)
+			continue
+		}
+		if !sleep(ctx, pause) {
+			return last, ctx.Err()
+		}
+		pause = min(pause*3/2, maxPollInterval)
+	}
+}
