@@ -15,6 +15,7 @@ import (
 type diskProposer struct {
 	store     *store.Store
 	onApplied func([]*eventspb.Txn, []*eventspb.TxnResult)
+	lazy      bool       // the store syncs when it chooses, as below Raft
 	mu        sync.Mutex // one entry at a time, in order
 }
 
@@ -34,8 +35,10 @@ func (d *diskProposer) propose(_ context.Context, txns []*eventspb.Txn, _ bool) 
 	if err != nil {
 		return nil, err
 	}
-	if err := d.store.Sync(); err != nil {
-		return nil, fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, err)
+	if !d.lazy {
+		if err := d.store.Sync(); err != nil {
+			return nil, fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, err)
+		}
 	}
 	d.onApplied(entry.Txns, results[0])
 	return results[0], nil

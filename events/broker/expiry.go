@@ -287,6 +287,9 @@ func (l *leaseManager) settleLost(c *messageLease) {
 	switch {
 	case c.cancelled:
 		s.Verdict = eventspb.Verdict_VERDICT_DONE
+		if c.group != 0 {
+			s.Ending = eventspb.Ending_ENDING_CANCELLED
+		}
 	case int(c.lost)+1 >= attempts:
 		s.Verdict = eventspb.Verdict_VERDICT_DEAD
 	case c.lost >= 2 && c.queue.policy.Serve:

@@ -191,7 +191,11 @@ func (q *queueState) putBack(selected func(i int, r *readyMessage) bool) {
 			continue
 		}
 		q.removeReady(i)
-		ln := r.from.line(store.LineOf(r.Stored))
+		to := r.from
+		if to == &q.intake && len(q.lanes) > 1 { // if no node takes its version, it would use up its line's turn again and again
+			to = &q.lane(r.Version).parked
+		}
+		ln := to.line(store.LineOf(r.Stored))
 		heap.Push(&ln.seqs, r.GetSeq())
 		if !ln.limited {
 			ln.toFront(r.ticket)

@@ -25,8 +25,8 @@ type pick struct {
 	// n is how many messages should be ready. With deep, that holds for each version.
 	n    int
 	deep bool
-	// budget is how many more messages it may read. added counts those that it has made ready.
-	budget, added int
+	// budget is how many more messages it may read. added and parked count those that it has made ready, and parked.
+	budget, added, parked int
 }
 
 // fill makes n messages ready, if the queue has them. It reports whether it used up scanBudget first.
@@ -126,7 +126,7 @@ func (p *pick) outranks(ln *line) bool {
 	return len(ready) > 0 && rank(ln.id.Priority) < rank(ready[min(p.n, len(ready))-1].GetPriority())
 }
 
-// takeTurn reads a line's messages until one is ready or parked. A line that uses up the budget loses its turn,
+// takeTurn reads a line's messages until one is ready. A line that uses up the budget loses its turn,
 // so that a million delayed messages hold up no other group.
 func (p *pick) takeTurn(ln *line) {
 	taken := false
@@ -200,7 +200,8 @@ func (p *pick) take(ln *line, s *eventspb.Stored) bool {
 		crowded := q.policy.Mixed && lane.ready >= max(p.n, scanBatch)
 		if crowded || lane.parked.lines[store.LineOf(s)] != nil {
 			q.setAside(&lane.parked, s)
-			return true
+			p.parked++
+			return p.parked%scanBatch == 0 // the message gets its turn in the lane, and the next one may have another version
 		}
 	}
 	p.addReady(q, r)

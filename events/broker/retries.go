@@ -34,6 +34,9 @@ func (p *pick) readyRetries() {
 				break
 			}
 			own := rank(ln.id.Priority)
+			if unread := p.firstWithin(&q.intake); unread != nil && rank(unread.id.Priority) < own {
+				break // it may have a message of this version
+			}
 			goesFirst := func(r *readyMessage) bool {
 				other := rank(r.GetPriority())
 				return r.Version == version && (other < own || other == own && (!turn || isRetry(r.Stored)))
