@@ -163,6 +163,9 @@ func (b Broker) publish(ctx context.Context, f *Feed, txn *eventspb.Txn) (receip
 		if err := proto.Unmarshal(a.GetMessage(), m); err != nil {
 			return nil, fmt.Errorf("%w: %w", events.ErrInvalid, err)
 		}
+		if m.GetGroup() != "" || m.GetPriority() != eventspb.Priority_PRIORITY_NORMAL || a.GetReplace() != nil {
+			return nil, unable(f, "keep a message's group or priority, or replace a message")
+		}
 		messages[i] = m
 		if m.GetBlob() != "" {
 			r, err := b.Manager.cfg.Blobs.Open(ctx, m.GetBlob())

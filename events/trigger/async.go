@@ -20,7 +20,7 @@ func asyncSettings(t *clusterpb.Trigger) setting.List {
 	t.From = &clusterpb.Trigger_Async{Async: new(clusterpb.AsyncCalls)}
 	return append(setting.List{
 		{Name: "async", Value: &selected, Help: "apply the settings to the function's asynchronous calls"},
-	}, deliverySettings(t)...)
+	}, append(deliverySettings(t), groupSettings(t)...)...)
 }
 
 // defaultAsync returns the trigger that applies to functions without an async trigger.

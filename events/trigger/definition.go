@@ -44,7 +44,7 @@ func Parse(app, name, function string, in setting.Input) (*clusterpb.Trigger, er
 		return nil, fmt.Errorf("%s must not be empty or false", in.Spell(settings[0]))
 	}
 	t = WithDefaults(t)
-	err = checkDelivery(t)
+	err = errors.Join(checkDelivery(t), checkGroupLimits(t))
 	if k.validate != nil {
 		err = errors.Join(err, k.validate(t))
 	}
@@ -120,6 +120,7 @@ func WithDefaults(t *clusterpb.Trigger) *clusterpb.Trigger {
 	}
 	r.MaxBackoffMs = cmp.Or(r.GetMaxBackoffMs(), max(maxBackoff, r.GetMinBackoffMs()))
 	settings.SetDefaults()
+	dropEmptyGroupLimits(t)
 	return t
 }
 
@@ -180,6 +181,9 @@ func SourceValues(s *clusterpb.Source) setting.List {
 // CheckAgainst checks a trigger for conflicts with the current state that the state
 // machine does not detect.
 func CheckAgainst(view *state.View, t *clusterpb.Trigger) error {
+	if err := checkGroupSource(view, t); err != nil {
+		return err
+	}
 	if t.GetRoute() != nil {
 		if err := errors.Join(checkRoute(view, t), CheckAuthorizer(view, t)); err != nil {
 			return err

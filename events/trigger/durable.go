@@ -54,6 +54,8 @@ func CheckDurable(view *state.View, t *clusterpb.Trigger) error {
 		return errors.New("noOverlap cannot keep durable executions apart; remove it, and take a lock in the first step")
 	case t.GetMaxConcurrency() > 0:
 		return errors.New("a trigger's maxConcurrency cannot limit durable executions; set maxConcurrency on the function instead")
+	case t.GetPerGroup() != nil:
+		return errors.New("perGroup cannot limit durable executions, which leave the queue when they start; remove it")
 	case t.GetDeadLetter() != nil:
 		return errors.New("a failed execution cannot move to deadLetter; use onFailure, whose record has the input")
 	}

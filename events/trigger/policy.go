@@ -75,6 +75,7 @@ func (b *Bindings) queue(view *state.View, kind events.Kind, key state.SourceKey
 	p.Batch = int(t.GetBatch())
 	p.Window = millis(t.GetWindowMs())
 	p.MaxInFlight = int(t.GetMaxConcurrency())
+	p.PerGroup = groupLimits(t)
 	p.Attempts = max(int(t.GetRetry().GetAttempts()), dispatch.MaxLosses) + spareAttempts
 	if p.MaxInFlight == 0 {
 		p.MaxInFlight = defaultInFlight(view, t)

@@ -18,7 +18,7 @@ func queueKind() Kind {
 		Summary: "messages, each processed by one consumer",
 		Example: "orders",
 		source:  queueSettings,
-		trigger: consumerSettings,
+		trigger: func(t *clusterpb.Trigger) setting.List { return append(consumerSettings(t), groupSettings(t)...) },
 		lambda: func(t resolved, batch []*eventspb.Delivery) ([]byte, error) {
 			return format.SQS(each(t, batch, message))
 		},

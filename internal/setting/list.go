@@ -31,6 +31,17 @@ func (l List) Find(name string) (Setting, bool) {
 	return Setting{}, false
 }
 
+// Under returns the settings of a nested mapping, by their keys in it.
+func (l List) Under(key string) (nested List) {
+	for _, s := range l {
+		if name, ok := strings.CutPrefix(s.Name, key+"."); ok {
+			s.Name = name
+			nested = append(nested, s)
+		}
+	}
+	return nested
+}
+
 // Union joins lists and keeps one setting of each name. It drops defaults that differ
 // between the lists.
 func Union(lists ...List) List {

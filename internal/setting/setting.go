@@ -34,7 +34,8 @@ const MinNumber = 0.00001
 
 // Setting declares one setting and binds it to a variable.
 type Setting struct {
-	// Name is the YAML key, in camel case. The other spellings derive from it.
+	// Name is the YAML key, in camel case. The other spellings derive from it. With a dot, as in
+	// perGroup.rate, it names a key of a nested mapping.
 	Name string
 	// Help is a lower-case phrase without a full stop.
 	Help string
@@ -122,7 +123,7 @@ var wordBoundary = regexp.MustCompile(`([a-z])([A-Z])`)
 
 // Flag returns the name of the command-line flag, such as min-backoff.
 func (s Setting) Flag() string {
-	return strings.ToLower(wordBoundary.ReplaceAllString(s.Name, "$1-$2"))
+	return strings.ToLower(wordBoundary.ReplaceAllString(strings.ReplaceAll(s.Name, ".", "-"), "$1-$2"))
 }
 
 // Field returns the name of the JSON field, such as min_backoff_ms.

@@ -7517,6 +7517,17 @@ components:
           description: Version of the lambda format; by default 1.0 with gateway rest, and otherwise 2.0 (1.0, 2.0).
           enum: ["1.0", "2.0"]
           type: string
+        per_group_burst:
+          description: Number of a group's calls that its rate admits at once (at most 1000000).
+          minimum: 0
+          type: integer
+        per_group_max_concurrency:
+          description: Maximum number of calls in progress for each group, across the cluster (at most 1000000).
+          minimum: 0
+          type: integer
+        per_group_rate:
+          description: Maximum calls per second for each group, across the cluster (at most 1000000).
+          type: number
         postgres: {description: Name of the postgres source to take events from., type: string}
         prefix: {description: Match only keys with this prefix., type: string}
         queue: {description: Name of the queue source to take events from., type: string}
@@ -7716,6 +7727,17 @@ components:
           description: Version of the lambda format; by default 1.0 with gateway rest, and otherwise 2.0 (1.0, 2.0).
           enum: ["1.0", "2.0"]
           type: string
+        per_group_burst:
+          description: Number of a group's calls that its rate admits at once (at most 1000000).
+          minimum: 0
+          type: integer
+        per_group_max_concurrency:
+          description: Maximum number of calls in progress for each group, across the cluster (at most 1000000).
+          minimum: 0
+          type: integer
+        per_group_rate:
+          description: Maximum calls per second for each group, across the cluster (at most 1000000).
+          type: number
         postgres: {description: Name of the postgres source to take events from., type: string}
         prefix: {description: Match only keys with this prefix., type: string}
         queue: {description: Name of the queue source to take events from., type: string}

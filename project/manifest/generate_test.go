@@ -43,7 +43,11 @@ func fileKeys(settings setting.List) setting.List {
 func objectSchema(settings setting.List, keywords schema) schema {
 	properties := schema{}
 	for _, s := range fileKeys(settings) {
-		properties[s.Name] = settingtest.FileSchema(s)
+		if key, _, nested := strings.Cut(s.Name, "."); nested {
+			properties[key] = objectSchema(settings.Under(key), nil)
+		} else {
+			properties[s.Name] = settingtest.FileSchema(s)
+		}
 	}
 	out := schema{"type": "object", "additionalProperties": false, "properties": properties}
 	maps.Copy(out, keywords)

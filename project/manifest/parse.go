@@ -276,10 +276,12 @@ func (p *parser) section(n *yaml.Node, what string, settings setting.List, neste
 	known := slices.Clone(nested)
 	for _, s := range settings {
 		if !s.NoFile {
-			known = append(known, s.Name)
+			key, _, _ := strings.Cut(s.Name, ".")
+			known = append(known, key)
 		}
 	}
 	slices.Sort(known)
+	known = slices.Compact(known)
 	found := values{}
 	before := len(p.problems)
 	prefix := strings.TrimPrefix(what+": ", ": ")
@@ -293,6 +295,11 @@ func (p *parser) section(n *yaml.Node, what string, settings setting.List, neste
 			p.bad(key, "%s%s has no value: add one or delete the line", prefix, key.Value)
 			return
 		case slices.Contains(nested, key.Value):
+		case len(settings.Under(key.Value)) > 0:
+			inner, _ := p.section(value, prefix+key.Value, settings.Under(key.Value))
+			for name, v := range inner {
+				found[key.Value+"."+name] = v
+			}
 		case s.Type() == "map":
 			p.pairs(s, value)
 		default:

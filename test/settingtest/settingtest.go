@@ -50,7 +50,10 @@ func FileSchema(s setting.Setting) setting.Schema {
 func GoFields(l setting.List) string {
 	var b strings.Builder
 	for _, s := range l {
-		name := strings.Replace(strings.ToUpper(s.Name[:1])+s.Name[1:], "Cors", "CORS", 1)
+		var name string
+		for part := range strings.SplitSeq(s.Name, ".") {
+			name += strings.Replace(strings.ToUpper(part[:1])+part[1:], "Cors", "CORS", 1)
+		}
 		typ := fmt.Sprintf("%T", s.Get())
 		switch s.Type() {
 		case "duration":

@@ -37,6 +37,12 @@ type TriggerSpec struct {
 	OnFailure string `json:"on_failure,omitempty"`
 	// Where failed events go instead of the trigger's own dead letters: queue/NAME or topic/NAME.
 	DeadLetter string `json:"dead_letter,omitempty"`
+	// Maximum number of calls in progress for each group, across the cluster (at most 1000000).
+	PerGroupMaxConcurrency uint32 `json:"per_group_max_concurrency,omitempty"`
+	// Maximum calls per second for each group, across the cluster (at most 1000000).
+	PerGroupRate float64 `json:"per_group_rate,omitempty"`
+	// Number of a group's calls that its rate admits at once (at most 1000000).
+	PerGroupBurst uint32 `json:"per_group_burst,omitempty"`
 	// JSON Schema that each event must satisfy.
 	Schema json.RawMessage `json:"schema,omitempty"`
 	// Create the trigger in the paused state.
