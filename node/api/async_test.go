@@ -24,7 +24,8 @@ import (
 
 // fakeCalls records accepted calls and completes them immediately by echoing the event.
 type fakeCalls struct {
-	invocation.Bulk // package node tests it
+	invocation.Bulk // package node tests both
+	invocation.Selection
 
 	mu       sync.Mutex
 	accepted []dispatch.Submission // guarded by mu

@@ -583,6 +583,11 @@ components:
       in: query
       description: The last sequence number of the previous page.
       schema: {type: integer}
+    call.status:
+      name: status
+      in: query
+      description: Only calls with this status.
+      schema: {type: string, enum: [waiting, running, succeeded, failed, cancelled]}
     consistent:
       name: consistent
       in: query
@@ -622,6 +627,11 @@ components:
       name: function
       in: query
       description: Only this function.
+      schema: {type: string}
+    group:
+      name: group
+      in: query
+      description: Only those of this group.
       schema: {type: string}
     interval:
       name: interval
@@ -693,6 +703,11 @@ components:
       in: query
       description: Fails unless the deletion has begun, so that repeating the request cannot overrule a resumption.
       schema: {type: boolean}
+    error_type:
+      name: error_type
+      in: query
+      description: Only calls whose last error has this type, such as ValueError.
+      schema: {type: string}
     execution.status:
       name: status
       in: query

@@ -436,6 +436,7 @@ paths:
         - {$ref: '#/components/parameters/path.waiting'}
         - {$ref: '#/components/parameters/path.queue'}
         - {$ref: '#/components/parameters/dead'}
+        - {$ref: '#/components/parameters/group'}
         - {$ref: '#/components/parameters/after'}
         - {$ref: '#/components/parameters/max'}
       responses:
@@ -1456,14 +1457,39 @@ paths:
       summary: Replaces what an app grants another (experimental)
       tags: [functions]
       x-experimental: true
+  /v1/apps/{app}/groups/{group}:
+    get:
+      description: With wait, it answers as soon as none of them waits or runs.
+      operationId: group
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: group, required: true, schema: {type: string}}
+        - {$ref: '#/components/parameters/wait'}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Group'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Counts the calls and messages of a group (experimental)
+      tags: [selection]
+      x-experimental: true
   /v1/apps/{app}/invocations:
     get:
-      description: Unfinished calls come first, then those that finished since the given time, oldest first.
+      description: Unfinished calls come first, and then the finished ones, oldest first. since and until refer to when a call was accepted. Even a short or empty page may be followed by another.
       operationId: invocations
       parameters:
         - {$ref: '#/components/parameters/path.app'}
         - {$ref: '#/components/parameters/function'}
+        - {$ref: '#/components/parameters/group'}
+        - {$ref: '#/components/parameters/call.status'}
+        - {$ref: '#/components/parameters/error_type'}
         - {$ref: '#/components/parameters/since'}
+        - {$ref: '#/components/parameters/until'}
         - {$ref: '#/components/parameters/limit'}
         - {$ref: '#/components/parameters/jobs'}
         - {$ref: '#/components/parameters/running'}
@@ -1532,6 +1558,27 @@ paths:
         default: {$ref: '#/components/responses/Problem'}
       summary: Returns the function's response to an asynchronous call, or 409 if there is none
       tags: [handler]
+  /v1/apps/{app}/invocations/cancel:
+    post:
+      description: The selector must not be empty.
+      operationId: cancelInvocations
+      parameters: [{$ref: '#/components/parameters/path.app'}]
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/Selector'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Affected'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Cancels the waiting and running calls that a selector matches, however many they are (experimental)
+      tags: [selection]
+      x-experimental: true
   /v1/apps/{app}/invocations/lookup:
     post:
       operationId: lookUpInvocations
@@ -1551,6 +1598,26 @@ paths:
         default: {$ref: '#/components/responses/Problem'}
       summary: Returns the status of several asynchronous calls, with their responses if those are small
       tags: [handler]
+  /v1/apps/{app}/invocations/redrive:
+    post:
+      operationId: redriveInvocations
+      parameters: [{$ref: '#/components/parameters/path.app'}]
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/Selector'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Affected'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Gives the failed calls that a selector matches new attempts, however many they are (experimental)
+      tags: [selection]
+      x-experimental: true
   /v1/apps/{app}/invocations/release:
     post:
       operationId: releaseInvocations
@@ -3399,6 +3466,11 @@ components:
       in: query
       name: begun
       schema: {type: boolean}
+    call.status:
+      description: Only calls with this status.
+      in: query
+      name: status
+      schema: {enum: [waiting, running, succeeded, failed, cancelled], type: string}
     consistent:
       description: If true, the read includes every acknowledged write. Requires a quorum.
       in: query
@@ -3428,6 +3500,11 @@ components:
       description: The IDs of the series' earlier calls, in which * stands for any text.
       in: query
       name: earlier
+      schema: {type: string}
+    error_type:
+      description: Only calls whose last error has this type, such as ValueError.
+      in: query
+      name: error_type
       schema: {type: string}
     execution.status:
       description: Only executions with this status, such as failed.
@@ -3465,6 +3542,7 @@ components:
       name: from
       schema: {type: integer}
     function: {description: Only this function., in: query, name: function, schema: {type: string}}
+    group: {description: Only those of this group., in: query, name: group, schema: {type: string}}
     interval:
       description: The time between two reports, from 100ms to 1m.
       in: query
@@ -3770,6 +3848,11 @@ components:
         fail_on:
           description: '`fail_on` is the lowest severity that blocks: critical, high, medium, low or any.'
           type: string
+      type: object
+    Affected:
+      description: Affected is the number of calls that a request has cancelled or redriven.
+      properties: {affected: {type: integer}}
+      required: [affected]
       type: object
     Alert:
       description: Alert is a problem of the cluster, and what to do about it. Commands are in backquotes.
@@ -5271,6 +5354,27 @@ components:
       properties: {app: {type: string}, permissions: {items: {type: string}, type: array}, to: {type: string}}
       required: [permissions]
       type: object
+    Group:
+      description: Group counts the asynchronous calls and the queues' messages that name one group of an app. The counts of those that have ended last until a day after the group's last one. An unknown group has only zeros.
+      properties:
+        cancelled:
+          description: '`cancelled` includes those that were replaced or purged.'
+          minimum: 0
+          type: integer
+        failed:
+          description: '`failed` includes the dead letters. A redrive moves one back to `waiting`.'
+          minimum: 0
+          type: integer
+        group: {type: string}
+        running: {minimum: 0, type: integer}
+        succeeded: {minimum: 0, type: integer}
+        total: {description: '`total` is the sum of the other five.', minimum: 0, type: integer}
+        waiting:
+          description: '`waiting` includes those that wait for a delay or a retry.'
+          minimum: 0
+          type: integer
+      required: [group, waiting, running, succeeded, failed, cancelled, total]
+      type: object
     GroupStatus:
       description: GroupStatus describes a Raft group as its leader sees it. Without a leader, only `name` and `behind` are set.
       properties:
@@ -5671,9 +5775,7 @@ components:
       properties:
         items: {items: {$ref: '#/components/schemas/Invocation'}, type: array}
         more: {description: '`more` is set if the list was truncated.', type: boolean}
-        next:
-          description: '`next` is the marker of the next page. A list of running calls may be truncated without one, if over 10,000 waiting calls precede them.'
-          type: string
+        next: {description: '`next` is the marker of the next page.', type: string}
       required: [items]
       type: object
     Item:
@@ -6260,7 +6362,7 @@ components:
           type: integer
         held_by:
           description: '`held_by` names what keeps the ready messages of a trigger waiting, and `hold` explains it in words.'
-          enum: [paused, concurrency, rate, window, nodes]
+          enum: [paused, concurrency, rate, groups, window, nodes]
           type: string
         hold:
           description: '`held_by` names what keeps the ready messages of a trigger waiting, and `hold` explains it in words.'
@@ -6684,7 +6786,28 @@ components:
       description: Selection selects queue messages. Empty `seqs` selects all.
       properties:
         dead: {description: '`dead` makes a purge apply to dead letters.', type: boolean}
+        group: {description: '`group` selects the messages of one group, instead of `seqs`.', type: string}
         seqs: {items: {minimum: 0, type: integer}, type: array}
+      type: object
+    Selector:
+      description: Selector selects the asynchronous calls of an app that match all of its fields.
+      properties:
+        error_type:
+          description: '`error_type` is the type of the error with which the handler has failed last, such as ValueError.'
+          type: string
+        function: {type: string}
+        group:
+          description: '`group` also makes the work proportional to that group, and not to its queues.'
+          type: string
+        since:
+          description: '`since` and `until` bound the time at which a call was accepted. `until` is exclusive.'
+          format: date-time
+          type: string
+        status: {enum: [waiting, running, succeeded, failed, cancelled], type: string}
+        until:
+          description: '`since` and `until` bound the time at which a call was accepted. `until` is exclusive.'
+          format: date-time
+          type: string
       type: object
     SettleRequest:
       description: SettleRequest settles leases atomically.
@@ -7482,7 +7605,7 @@ components:
           format: date-time
           type: string
         max_age_ms:
-          description: How long an event is retried after its first attempt, or an asynchronous call after it was accepted (default 6h; at most 365d).
+          description: How long an event is retried after its first attempt, or an asynchronous call after it was accepted; by default 6h, without the time that it waits for its turn (at most 365d).
           minimum: 0
           type: integer
         max_backoff_ms:
@@ -7697,7 +7820,7 @@ components:
         jitter_ms: {description: Maximum random delay added to each run (at most 24h)., minimum: 0, type: integer}
         kafka: {description: '`topic` to take events from, as CONNECTION/TOPIC.', type: string}
         max_age_ms:
-          description: How long an event is retried after its first attempt, or an asynchronous call after it was accepted (default 6h; at most 365d).
+          description: How long an event is retried after its first attempt, or an asynchronous call after it was accepted; by default 6h, without the time that it waits for its turn (at most 365d).
           minimum: 0
           type: integer
         max_backoff_ms:

@@ -88,6 +88,8 @@ func (c *Client) Settle(ctx context.Context, app, queue string, leases ...wire.S
 type BrowseQuery struct {
 	// Dead selects dead letters instead of live messages.
 	Dead bool
+	// Group selects the messages of one group.
+	Group string
 	// After is the sequence number of the last message on the previous page.
 	After uint64
 	Max   int // default 100
@@ -97,6 +99,7 @@ type BrowseQuery struct {
 // "async" or "send", and name identifies the queue, trigger or function.
 func (c *Client) Browse(ctx context.Context, app, kind, name string, query BrowseQuery) (*wire.StoredEvents, error) {
 	values := url.Values{}
+	setString(values, "group", query.Group)
 	if query.Dead {
 		values.Set("dead", "true")
 	}
@@ -111,7 +114,7 @@ func (c *Client) Browse(ctx context.Context, app, kind, name string, query Brows
 // kind and name.
 func (c *Client) Purge(ctx context.Context, app, kind, name string, in wire.Selection) (uint64, error) {
 	var out wire.Moved
-	err := c.fetch(ctx, http.MethodPost, appPath(app, "backlog", kind, name, "purge"), in, &out, true)
+	err := c.fetchWith(ctx, &request{method: http.MethodPost, path: appPath(app, "backlog", kind, name, "purge"), idempotent: true, longPoll: true}, in, &out)
 	return out.Moved, err
 }
 
@@ -124,7 +127,12 @@ func (c *Client) RetryNow(ctx context.Context, app, kind, name string) (uint64, 
 
 // Redrive requeues dead letters with their attempts reset and returns the count.
 func (c *Client) Redrive(ctx context.Context, app, kind, name string, seqs ...uint64) (uint64, error) {
+	return c.RedriveSelection(ctx, app, kind, name, wire.Selection{Seqs: seqs})
+}
+
+// RedriveSelection is Redrive for the dead letters that a selection names.
+func (c *Client) RedriveSelection(ctx context.Context, app, kind, name string, in wire.Selection) (uint64, error) {
 	var out wire.Moved
-	err := c.fetch(ctx, http.MethodPost, appPath(app, "backlog", kind, name, "redrive"), wire.Selection{Seqs: seqs}, &out, true)
+	err := c.fetchWith(ctx, &request{method: http.MethodPost, path: appPath(app, "backlog", kind, name, "redrive"), idempotent: true, longPoll: true}, in, &out)
 	return out.Moved, err
 }

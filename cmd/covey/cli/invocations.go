@@ -16,13 +16,18 @@ import (
 )
 
 func (g invocationCommands) command() *cobra.Command {
-	cmd := group("invocation", "List calls, and find why one failed or was slow", g.listCommand(), g.showCommand(), g.statsCommand(), g.cancelCommand())
+	cmd := group("invocation", "List calls, and find why one failed or was slow",
+		g.listCommand(), g.showCommand(), g.statsCommand(), g.countCommand(), g.cancelCommand(), g.redriveCommand())
 	cmd.Example = "  covey invocation list hello --failed\n  covey invocation show 01JD3Y3K9V6T5R0ZC8M2B1X4QF"
 	return cmd
 }
 
+// callStatuses lists the states of an asynchronous call.
+var callStatuses = []string{wire.InvocationWaiting, wire.InvocationRunning, wire.InvocationSucceeded, wire.InvocationFailed, wire.InvocationCancelled}
+
 func (g invocationCommands) listCommand() *cobra.Command {
 	var q wire.RequestQuery
+	var sel wire.Selector
 	var failed, slow, async, jobs, running bool
 	cmd := &cobra.Command{
 		Use: "list [[APP/]NAME]", Short: "List recent, failed, slow or asynchronous calls",
@@ -30,30 +35,48 @@ func (g invocationCommands) listCommand() *cobra.Command {
 An ID works with covey invocation show and covey logs --request-id.
 
 --failed and --slow cover the last hour, or --since up to a day ago. Similar calls share a row.
---async, --jobs and --running list the asynchronous calls that are unfinished or from the last day.`,
+--async, --jobs and --running list the asynchronous calls that are unfinished or from the last day.
+So do --group, --error-type, --until and a --status such as waiting, which also select among them.`,
 		Example: `  covey invocation list
   covey invocation list shop/report --failed --since 6h
   covey invocation list shop/site --status 5xx --path /api/
-  covey invocation list --jobs --running`,
+  covey invocation list --jobs --running
+  covey invocation list --group acme --status failed`,
 		Args: between(0, 1, "NAME"), ValidArgsFunction: g.functionNames(), SuggestFor: []string{"request", "calls"},
 		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, _ []string) error {
+			if name != "" && sel.Function != "" {
+				return usagef("name the function either as the argument or with --function")
+			}
+			name = cmp.Or(name, sel.Function)
+			q.Since = sel.Since
+			if slices.Contains(callStatuses, q.Status) {
+				sel.Status = q.Status
+				q.Status = ""
+			}
+			queued := async || jobs || running || sel.Group+sel.Status+sel.ErrorType != "" || !sel.Until.IsZero()
+			if queued && failed && sel.Status == "" {
+				sel.Status = wire.InvocationFailed
+				failed = false
+			}
 			grouped := failed || slow
-			queued := async || jobs || running
 			web := q.Status+q.Path != ""
 			switch {
 			case grouped && queued, web && (grouped || queued):
-				return usagef("use only one of these sets of flags: --failed and --slow; --async, --jobs and --running; --status and --path")
+				return usagef("use only one of these sets of flags: --failed and --slow; those for asynchronous calls; --path and an HTTP --status")
 			case grouped:
 				return g.listGroups(cmd.Context(), c, wire.HistoryQuery{App: app, Function: name, Since: q.Since}, failed, slow, q.Limit)
 			case queued:
-				return g.listAsync(cmd.Context(), c, wire.InvocationQuery{App: app, Function: name, Since: q.Since, Limit: q.Limit, Jobs: jobs, Running: running})
+				return g.listAsync(cmd.Context(), c, wire.InvocationQuery{
+					App: app, Function: name, Group: sel.Group, Status: sel.Status, ErrorType: sel.ErrorType, Since: sel.Since, Until: sel.Until,
+					Limit: q.Limit, Jobs: jobs, Running: running,
+				})
 			}
 			q.App = app
 			q.Function = name
 			return g.listRecent(cmd.Context(), c, q)
 		}),
 	}
-	sinceFlag(cmd, &q.Since)
+	selectorFlags(cmd, &sel)
 	limitFlag(cmd, &q.Limit, 100)
 	f := cmd.Flags()
 	f.BoolVar(&failed, "failed", false, "list failed calls, grouped by their error")
@@ -61,7 +84,7 @@ An ID works with covey invocation show and covey logs --request-id.
 	f.BoolVar(&async, "async", false, "list asynchronous calls with their status")
 	f.BoolVar(&jobs, "jobs", false, "list only jobs")
 	f.BoolVar(&running, "running", false, "list only asynchronous calls that are running")
-	f.StringVar(&q.Status, "status", "", "list only calls with this HTTP status, such as 404 or 5xx")
+	f.StringVar(&q.Status, "status", "", "list only calls with this HTTP status, such as 404 or 5xx, or asynchronous ones that are "+strings.Join(callStatuses, ", "))
 	f.StringVar(&q.Path, "path", "", "list only requests whose path, as the function sees it, has this prefix")
 	return cmd
 }
@@ -91,9 +114,9 @@ func (g invocationCommands) listAsync(ctx context.Context, c *client.Client, q w
 	if err != nil {
 		return fmt.Errorf("list calls of %s: %w", q.App, err)
 	}
-	t := newTable("ID", "FUNCTION", "STATUS", "ATTEMPTS", "ACCEPTED", "REASON")
+	t := newTable("ID", "FUNCTION", "STATUS", "ATTEMPTS", "ACCEPTED", "GROUP", "REASON")
 	for _, in := range found.Items {
-		t.row(in.ID, in.Function, in.Status, in.Attempts, in.Accepted, in.Reason)
+		t.row(in.ID, in.Function, in.Status, in.Attempts, in.Accepted, in.Group, in.Reason)
 	}
 	if found.More {
 		g.say("more calls exist; use --limit or --since to see them")
@@ -237,26 +260,6 @@ func (g invocationCommands) showInvocation(in *wire.Invocation) error {
 		t.row("response", fmt.Sprintf("%s of %s", size(in.Bytes), cell(in.ContentType)))
 	}
 	return t.write(g.env.Stdout)
-}
-
-func (g invocationCommands) cancelCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:     "cancel ID...",
-		Short:   "Cancel asynchronous calls and jobs",
-		Example: `  covey invocation cancel 01JD3Y3K9V6T5R0ZC8M2B1X4QF`,
-		Args:    cobra.MinimumNArgs(1),
-		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			var errs []error
-			for _, id := range args {
-				if err := c.CancelInvocation(cmd.Context(), g.appName, id); err != nil {
-					errs = append(errs, fmt.Errorf("cancel %s: %w", id, err))
-				}
-			}
-			return errors.Join(errs...)
-		}),
-	}
-	yesFlag(cmd)
-	return cmd
 }
 
 func (g invocationCommands) statsCommand() *cobra.Command {

@@ -189,6 +189,10 @@ func describeHold(h *eventspb.Hold) (heldBy, text string) {
 		return "concurrency", fmt.Sprintf("%v are in progress, the most that maxConcurrency or maxInstances allow on these nodes", h.GetLimit())
 	case eventspb.Hold_REASON_RATE:
 		return "rate", fmt.Sprintf("the function's rate is %v a second", h.GetLimit())
+	case eventspb.Hold_REASON_GROUP_CONCURRENCY:
+		return "groups", fmt.Sprintf("their groups are at their limits; perGroup.maxConcurrency is %v", h.GetLimit())
+	case eventspb.Hold_REASON_GROUP_RATE:
+		return "groups", fmt.Sprintf("their groups are at their limits; perGroup.rate is %v a second", h.GetLimit())
 	case eventspb.Hold_REASON_WINDOW:
 		text = fmt.Sprintf("the queue's window lets %v run at once, and grows only while more finish", h.GetLimit())
 		if h.GetBaseUs() > 0 {
@@ -263,11 +267,11 @@ func (s *Messages) browse(c *rest.Request) error {
 		return err
 	}
 	q := c.Query()
-	req := &eventspb.BrowseRequest{Queue: queue, Dead: q.Bool("dead"), Max: listMax(q), After: q.Uint("after")}
+	req := &eventspb.BrowseRequest{Queue: queue, Dead: q.Bool("dead"), Group: q.Get("group"), Max: listMax(q), After: q.Uint("after")}
 	if q.Err != nil {
 		return q.Err
 	}
-	page, err := s.Events.Browse(c.R.Context(), req)
+	page, err := s.browseGroup(c.R.Context(), req)
 	if err != nil {
 		return err
 	}
@@ -281,6 +285,15 @@ func (s *Messages) browse(c *rest.Request) error {
 		out.Items = append(out.Items, s.storedOf(c.R.Context(), m, room))
 	}
 	return c.Reply(http.StatusOK, out)
+}
+
+// browseGroup is Browse, but also right with a leader of an older build. That ignores the group, and has no message with one.
+func (s *Messages) browseGroup(ctx context.Context, req *eventspb.BrowseRequest) (*eventspb.BrowseResponse, error) {
+	page, err := s.Events.Browse(ctx, req)
+	if first := page.GetMessages(); req.GetGroup() != "" && len(first) > 0 && first[0].GetMessage().GetGroup() != req.GetGroup() {
+		return &eventspb.BrowseResponse{}, nil
+	}
+	return page, err
 }
 
 func (s *Messages) storedOf(ctx context.Context, m *eventspb.Stored, room *pageBudget) wire.StoredEvent {

@@ -3,6 +3,7 @@ package eventing
 import (
 	"fmt"
 	"net/http"
+	"time"
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
@@ -22,6 +23,11 @@ func (s *Messages) purge(c *rest.Request) error {
 	if kind, _, _, _ := events.Split(queue); kind.Durable() && !in.Dead {
 		return rest.BadRequest("open executions need these messages; use `covey execution stop`")
 	}
+	if in.Group != "" {
+		return s.moveGroup(c, &eventspb.BrowseRequest{Queue: queue, Group: in.Group, Dead: in.Dead}, func(seqs []uint64) *eventspb.Txn {
+			return &eventspb.Txn{Purges: []*eventspb.Purge{{Queue: queue, Seqs: seqs, Dead: in.Dead}}}
+		})
+	}
 	return s.move(c, in.Dead, &eventspb.Txn{Purges: []*eventspb.Purge{{Queue: queue, Seqs: in.Seqs, Dead: in.Dead}}}, nil)
 }
 
@@ -30,6 +36,11 @@ func (s *Messages) redrive(c *rest.Request) error {
 	queue, in, err := s.selection(c)
 	if err != nil {
 		return err
+	}
+	if in.Group != "" {
+		return s.moveGroup(c, &eventspb.BrowseRequest{Queue: queue, Group: in.Group, Dead: true}, func(seqs []uint64) *eventspb.Txn {
+			return &eventspb.Txn{Redrives: []*eventspb.Redrive{{Queue: queue, Seqs: seqs}}}
+		})
 	}
 	op := &eventspb.Redrive{Queue: queue, Seqs: in.Seqs}
 	if len(in.Seqs) == 0 {
@@ -50,7 +61,7 @@ func (s *Messages) retry(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	if len(in.Seqs) > 0 || in.Dead {
+	if len(in.Seqs) > 0 || in.Group != "" || in.Dead {
 		return rest.BadRequest("a retry applies to all messages that wait for one, so it takes no selection")
 	}
 	info, err := s.describeQueue(c, queue)
@@ -63,9 +74,13 @@ func (s *Messages) retry(c *rest.Request) error {
 }
 
 func (s *Messages) selection(c *rest.Request) (queue string, in wire.Selection, err error) {
-	if err = c.Decode(&in); err == nil {
-		queue, err = s.backlogOf(c)
+	if err := c.Decode(&in); err != nil {
+		return "", in, err
 	}
+	if in.Group != "" && len(in.Seqs) > 0 {
+		return "", in, rest.BadRequest("select messages either by their group or by their sequence numbers")
+	}
+	queue, err = s.backlogOf(c)
 	return queue, in, err
 }
 
@@ -98,5 +113,39 @@ func (s *Messages) move(c *rest.Request, dead bool, txn *eventspb.Txn, span *eve
 			return c.Reply(http.StatusOK, out)
 		}
 		span.After = result.GetNextAfter()
+	}
+}
+
+// moveGroup commits one transaction for each page of the group's messages that req lists. It leaves out those that arrive meanwhile.
+func (s *Messages) moveGroup(c *rest.Request, req *eventspb.BrowseRequest, step func(seqs []uint64) *eventspb.Txn) error {
+	rest.SetReadDeadline(c.W, time.Time{}) // its end would cancel the work on a large group
+	info, err := s.describeQueue(c, req.GetQueue())
+	if err != nil {
+		return err
+	}
+	req.Brief = true
+	req.Max = moveStep
+	var out wire.Moved
+	for {
+		c.AuditDetail(fmt.Sprintf("messages=%d dead=%t group=%.64q", out.Moved, req.GetDead(), req.GetGroup()))
+		page, err := s.browseGroup(c.R.Context(), req)
+		if err != nil {
+			return err
+		}
+		var seqs []uint64
+		for _, m := range page.GetMessages() {
+			if m.GetSeq() <= info.GetNewest() {
+				seqs = append(seqs, m.GetSeq())
+			}
+		}
+		if len(seqs) == 0 {
+			return c.Reply(http.StatusOK, out)
+		}
+		result, err := s.Events.Commit(c.R.Context(), step(seqs))
+		if err != nil {
+			return err
+		}
+		out.Moved += result.GetMoved()
+		req.After = seqs[len(seqs)-1]
 	}
 }

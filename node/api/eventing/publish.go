@@ -94,7 +94,7 @@ func (s *Messages) Routes() []rest.Route {
 		// Backlog returns the sizes of an app's queues and streams.
 		{Method: "GET", Path: "/v1/apps/{app}/backlog", Action: auth.Read, Handle: s.backlog, Out: wire.Backlog{}},
 		// Browse lists messages in order, without receiving them.
-		{Method: "GET", Path: waiting, Action: auth.Read, Handle: s.browse, Out: wire.StoredEvents{}, Params: "dead after max"},
+		{Method: "GET", Path: waiting, Action: auth.Read, Handle: s.browse, Out: wire.StoredEvents{}, Params: "dead group after max"},
 		// Purge deletes messages that are not in flight.
 		{Method: "POST", Path: waiting + "/purge", Action: auth.Deploy, Handle: s.purge, In: wire.Selection{}, Out: wire.Moved{}},
 		// Retry makes the messages due that wait for a retry.

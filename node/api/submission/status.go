@@ -3,6 +3,7 @@ package submission
 import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/async"
+	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -19,4 +20,11 @@ func Status(app state.AppName, s *async.Status) wire.Invocation {
 		InputSHA256: s.Input, Dropped: s.Dropped, Final: s.Final, Name: s.Name, Output: output, StartedExecution: s.StartedExecution,
 		Group: s.Group, Priority: s.Priority, OrderKey: s.OrderKey, Progress: s.Progress, ReplacedBy: s.ReplacedBy,
 	}
+}
+
+// Group converts a group's counts to their API form.
+func Group(name string, g *eventspb.GroupInfo) wire.Group {
+	out := wire.Group{Group: name, Waiting: g.GetWaiting(), Running: g.GetRunning(), Succeeded: g.GetSucceeded(), Failed: g.GetFailed(), Cancelled: g.GetCancelled()}
+	out.Total = out.Waiting + out.Running + out.Succeeded + out.Failed + out.Cancelled
+	return out
 }

@@ -130,7 +130,7 @@ type QueueStatus struct {
 	Dead    uint64 `json:"dead"`
 	Bytes   uint64 `json:"bytes"`
 	// HeldBy names what keeps the ready messages of a trigger waiting, and Hold explains it in words.
-	HeldBy string `json:"held_by,omitempty" enum:"paused,concurrency,rate,window,nodes"`
+	HeldBy string `json:"held_by,omitempty" enum:"paused,concurrency,rate,groups,window,nodes"`
 	Hold   string `json:"hold,omitempty"`
 	// Oldest is when the oldest live message was accepted.
 	Oldest time.Time `json:"oldest,omitzero"`
@@ -171,6 +171,8 @@ type StoredEvents struct {
 // Selection selects queue messages. Empty Seqs selects all.
 type Selection struct {
 	Seqs []uint64 `json:"seqs,omitempty"`
+	// Group selects the messages of one group, instead of Seqs.
+	Group string `json:"group,omitempty"`
 	// Dead makes a purge apply to dead letters.
 	Dead bool `json:"dead,omitempty"`
 }

@@ -86,9 +86,10 @@ type InvocationQuery struct {
 	App string
 	// Function is empty for all functions.
 	Function string
-	// Since omits older finished calls; zero means the last day.
-	Since time.Time
-	Limit int
+	// Group, Status, ErrorType, Since and Until are those of a [Selector].
+	Group, Status, ErrorType string
+	Since, Until             time.Time
+	Limit                    int
 	// Jobs selects only jobs, and Running only running calls.
 	Jobs, Running bool
 }
@@ -111,8 +112,7 @@ type Invocations struct {
 	List[Invocation]
 	// More is set if the list was truncated.
 	More bool `json:"more,omitempty"`
-	// Next is the marker of the next page. A list of running calls may be truncated without one, if
-	// over 10,000 waiting calls precede them.
+	// Next is the marker of the next page.
 	Next string `json:"next,omitempty"`
 }
 

@@ -1,0 +1,140 @@
+package async
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/dispatch"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/errdefs"
+)
+
+// Selector selects the calls of an app that match all of its fields. An empty field matches every call.
+type Selector struct {
+	Function, Group, Status string
+	// ErrorType is the type of the error with which the handler has failed last.
+	ErrorType string
+	// Since and Until bound the time at which a call was accepted. Until is exclusive.
+	Since, Until time.Time
+}
+
+// check refuses a selector that cannot match a call with one of the given statuses. verb names what the caller does with those.
+func (s *Selector) check(verb string, statuses ...string) error {
+	if s.Status != "" && !slices.Contains(statuses, s.Status) {
+		return errdefs.New(errdefs.ErrInvalid, fmt.Sprintf("cannot %s calls with the status %.40q; choose from %s", verb, s.Status, strings.Join(statuses, ", ")))
+	}
+	if !s.Until.IsZero() && s.Until.Before(s.Since) {
+		return errdefs.New(errdefs.ErrInvalid, "until is before since, so no call can match")
+	}
+	return nil
+}
+
+// allows reports whether calls with one of the statuses may match.
+func (s *Selector) allows(statuses ...string) bool {
+	return s.Status == "" || slices.Contains(statuses, s.Status)
+}
+
+func (s *Selector) matches(call *Status) bool {
+	switch {
+	case s.Function != "" && call.Function != s.Function, s.Group != "" && call.Group != s.Group, !s.allows(call.Status):
+		return false
+	case call.Accepted.Before(s.Since), !s.Until.IsZero() && !call.Accepted.Before(s.Until):
+		return false
+	}
+	return s.ErrorType == "" || failedWith(&call.Result, s.ErrorType)
+}
+
+// failedWith reports whether a call's last error has a type. Without a result, only the reason tells it.
+func failedWith(r *dispatch.Result, errorType string) bool {
+	var failure struct {
+		Type string `json:"errorType"`
+	}
+	if json.Unmarshal(r.Error, &failure) == nil {
+		return failure.Type == errorType
+	}
+	return strings.Contains(r.Reason, "function: "+errorType+": ")
+}
+
+// callQueue is a queue whose messages are calls.
+type callQueue struct {
+	*eventspb.QueueInfo
+	rule *dispatch.Rule
+}
+
+// queueKinds lists the kinds of queues that may hold calls, in the order of List.
+var queueKinds = [...]events.Kind{events.KindAsync, events.KindTrigger, events.KindQueue}
+
+// queuesOf returns the sorted queues of one kind that hold calls of a function, or of any if that is empty.
+func (c *Calls) queuesOf(ctx context.Context, app string, kind events.Kind, function string) (found []callQueue, _ error) {
+	info, err := c.cfg.Inspector.Inspect(ctx, events.Name(kind, app, ""))
+	if err != nil {
+		return nil, fmt.Errorf("find the queues of app %s: %w", app, err)
+	}
+	for _, q := range info.GetQueues() {
+		if rule := c.ruleOf(app, q.GetQueue()); rule != nil && (function == "" || rule.Function == function) {
+			found = append(found, callQueue{q, rule})
+		}
+	}
+	return found, nil
+}
+
+// browseRequest returns the request for the first page of a queue's calls that may match.
+func (s *Selector) browseRequest(queue string, dead bool) *eventspb.BrowseRequest {
+	return &eventspb.BrowseRequest{Queue: queue, Dead: dead, Group: s.Group, Leased: s.Status == StatusRunning, Brief: true, Max: MaxList}
+}
+
+// browse returns a page of calls, and moves req to the next page. It reports whether there is one.
+// A dead letter has its result, if that still exists.
+func (c *Calls) browse(ctx context.Context, app string, req *eventspb.BrowseRequest) (calls []*Status, more bool, _ error) {
+	page, err := c.cfg.Inspector.Browse(ctx, req)
+	if err != nil {
+		return nil, false, fmt.Errorf("read the calls in %s: %w", events.Plain(req.GetQueue()), err)
+	}
+	for _, m := range page.GetMessages() {
+		req.After = m.GetSeq()
+		if s, ok := c.statusOf(app, m); ok {
+			calls = append(calls, s)
+		}
+	}
+	if req.GetDead() {
+		err = c.addResults(ctx, app, calls)
+	}
+	return calls, page.GetMore(), err
+}
+
+// addResults gives each call its stored result, if it has one.
+func (c *Calls) addResults(ctx context.Context, app string, calls []*Status) error {
+	ids := make([]string, len(calls))
+	for i, s := range calls {
+		ids[i] = s.ID
+	}
+	for done := 0; done < len(calls); {
+		items, err := c.results(ctx, app, ids[done:])
+		if err != nil {
+			return err
+		}
+		for i, item := range items {
+			if len(item.GetValue()) == 0 {
+				continue
+			}
+			r, err := dispatch.ReadResult(item)
+			if err != nil {
+				return err
+			}
+			calls[done+i].Result = *r
+		}
+		done += len(items)
+	}
+	return nil
+}
+
+// Group returns the counts of an app's group, which include its messages in queues. It first waits
+// until none of them waits or runs, for up to wait and at most events.MaxWait.
+func (c *Calls) Group(ctx context.Context, app, group string, wait time.Duration) (*eventspb.GroupInfo, error) {
+	return c.cfg.Inspector.CountGroup(ctx, app, group, wait)
+}
