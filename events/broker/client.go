@@ -86,6 +86,7 @@ func (c *Client) send(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome
 		return nil, fmt.Errorf("%w: only the leader may feed or trim", events.ErrInvalid)
 	}
 	events.AddCause(ctx, txn)
+	c.dropUnusableWaits(ctx, txn)
 	if err := c.finder.broker.cfg.RequireFeatures(ctx, featuresOf(txn)); err != nil {
 		return nil, err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -64,4 +65,19 @@ func refuseInvalid(txn *eventspb.Txn) *eventspb.TxnResult {
 	return &eventspb.TxnResult{Result: &eventspb.TxnResult_Refusal{
 		Refusal: &eventspb.Refusal{Code: eventspb.RefusalCode_REFUSAL_CODE_INVALID, Message: err.Error()},
 	}}
+}
+
+// dropUnusableWaits removes Settle.waited_ms unless the cluster can begin to use that field now. A settlement must
+// not fail for it, or finished work would be repeated. The messages then only seem older than they are.
+func (c *Client) dropUnusableWaits(ctx context.Context, txn *eventspb.Txn) {
+	if !slices.ContainsFunc(txn.GetSettles(), func(s *eventspb.Settle) bool { return s.GetWaitedMs() != 0 }) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	if c.finder.broker.cfg.RequireFeatures(ctx, feature.Used(&eventspb.Settle{WaitedMs: 1})) != nil {
+		for _, s := range txn.GetSettles() {
+			s.WaitedMs = 0
+		}
+	}
 }

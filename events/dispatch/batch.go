@@ -290,12 +290,16 @@ func matched(d *eventspb.Delivery) bool {
 	return passedSubscription || failedBefore
 }
 
-// age returns the time since an asynchronous call was due, or since an event's first delivery.
+// age returns how much of its MaxAge a message has used: the time since an asynchronous call was due,
+// or since an event's first delivery.
 func (b *batch) age(d *eventspb.Delivery) time.Duration {
 	if b.kind != events.KindAsync && d.GetLease().GetAttempt() <= 1 && d.GetLastReason() == "" {
 		return 0
 	}
 	age := d.GetAgeMs()
+	if b.retryOf(d.GetMessage()).FreeWaits {
+		age = max(0, age-d.GetWaitedMs())
+	}
 	if b.kind == events.KindAsync {
 		delay, _ := strconv.ParseInt(d.GetMessage().GetAttributes()[attrDelay], 10, 64) // most calls have none
 		age = max(0, age-delay)

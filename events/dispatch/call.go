@@ -112,6 +112,7 @@ func (b *batch) retryOf(m *eventspb.Message) Retry {
 	if b.runsOnce(m) {
 		retry.Attempts = 1
 		retry.MaxAge = onceMaxAge
+		retry.FreeWaits = false
 	}
 	watched := b.kind == events.KindAsync && Watched(m)
 	if watched && retry.MinBackoff == DefaultRetry().MinBackoff {

@@ -105,6 +105,8 @@ type Retry struct {
 	// MaxAge ends an event's retries that long after its first delivery, and an asynchronous call
 	// that long after it was accepted; 0 means no limit.
 	MaxAge time.Duration
+	// FreeWaits means that the time for which a message is due, but waits in its queue, does not count towards MaxAge.
+	FreeWaits bool
 }
 
 // MaxLosses is how often a message may lose its node before it is dead-lettered, because it may be what crashes
@@ -125,7 +127,7 @@ func (r Retry) allows(attempts, crashes uint32) bool {
 
 // DefaultRetry returns a policy with few attempts, and the default backoff for that.
 func DefaultRetry() Retry {
-	return Retry{Attempts: FewAttempts, MinBackoff: 10 * time.Second, MaxBackoff: 2 * time.Minute, MaxAge: 6 * time.Hour}
+	return Retry{Attempts: FewAttempts, MinBackoff: 10 * time.Second, MaxBackoff: 2 * time.Minute, MaxAge: 6 * time.Hour, FreeWaits: true}
 }
 
 // The kinds of destinations.

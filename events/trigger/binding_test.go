@@ -88,7 +88,7 @@ func TestPoliciesFollowTheDefinitions(t *testing.T) {
 func TestRulesFollowTheDefinitions(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)
-	patient := dispatch.Retry{Attempts: 3, Patient: true, FreeDelays: true, MinBackoff: 10 * time.Second, MaxBackoff: time.Hour, MaxAge: 6 * time.Hour}
+	patient := dispatch.Retry{Attempts: 3, Patient: true, FreeDelays: true, MinBackoff: 10 * time.Second, MaxBackoff: time.Hour, MaxAge: 6 * time.Hour, FreeWaits: true}
 	if r := s.rule("async/shop/pack"); r.Function != "pack" || r.ResultRetention != ResultRetention || r.Retry != patient {
 		t.Errorf("async calls without settings: %+v", r)
 	}

@@ -91,7 +91,7 @@ func deliverySettings(t *clusterpb.Trigger) setting.List {
 		{Name: "attempts", Value: &r.Attempts, Min: 1, Max: 1000, Help: "number of attempts before an event is dead-lettered; by default 12, but 3 for timeouts, crashes, jobs and schedules"},
 		{Name: "minBackoff", Value: duration(&r.MinBackoffMs), Default: "10s", Max: setting.Day, Help: "minimum delay before a retry"},
 		{Name: "maxBackoff", Value: duration(&r.MaxBackoffMs), Max: setting.Day, Help: "maximum delay before a retry; by default 1h, or 2m if attempts is set"},
-		{Name: "maxAge", Value: duration(&r.MaxAgeMs), Default: "6h", Max: 365 * setting.Day, Help: "how long an event is retried after its first attempt, or an asynchronous call after it was accepted"},
+		{Name: "maxAge", Value: duration(&r.MaxAgeMs), Max: 365 * setting.Day, Help: "how long an event is retried after its first attempt, or an asynchronous call after it was accepted; by default 6h, without the time that it waits for its turn"},
 		{Name: "onSuccess", Value: destinationValue(&t.OnSuccess), Help: "destination for a record of each processed event: KIND/NAME or a URL"},
 		{Name: "onFailure", Value: destinationValue(&t.OnFailure), Help: "destination for a record of each failed event: KIND/NAME or a URL"},
 		{Name: "deadLetter", Value: destinationValue(&t.DeadLetter), Help: "where failed events go instead of the trigger's own dead letters: queue/NAME or topic/NAME"},

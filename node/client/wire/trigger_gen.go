@@ -29,7 +29,7 @@ type TriggerSpec struct {
 	MinBackoffMS uint64 `json:"min_backoff_ms,omitempty"`
 	// Maximum delay before a retry; by default 1h, or 2m if attempts is set (at most 24h).
 	MaxBackoffMS uint64 `json:"max_backoff_ms,omitempty"`
-	// How long an event is retried after its first attempt, or an asynchronous call after it was accepted (default 6h; at most 365d).
+	// How long an event is retried after its first attempt, or an asynchronous call after it was accepted; by default 6h, without the time that it waits for its turn (at most 365d).
 	MaxAgeMS uint64 `json:"max_age_ms,omitempty"`
 	// Destination for a record of each processed event: KIND/NAME or a URL.
 	OnSuccess string `json:"on_success,omitempty"`
