@@ -15,6 +15,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/async"
 	"github.com/covey-dev/covey/events/dispatch"
+	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/api/invocation"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -24,8 +25,7 @@ import (
 
 // fakeCalls records accepted calls and completes them immediately by echoing the event.
 type fakeCalls struct {
-	invocation.Bulk // package node tests both
-	invocation.Selection
+	invocation.Bulk // package node tests it
 
 	mu       sync.Mutex
 	accepted []dispatch.Submission // guarded by mu
@@ -77,6 +77,18 @@ func (f *fakeCalls) Relays(r *dispatch.Result) bool { return string(r.Body) == "
 func (f *fakeCalls) OpenResponse(_ context.Context, _ string, r *dispatch.Result) (io.ReadCloser, error) {
 	return io.NopCloser(bytes.NewReader(r.Body)), nil
 }
+
+func (*fakeCalls) Group(context.Context, string, string, time.Duration) (*eventspb.GroupInfo, error) {
+	return new(eventspb.GroupInfo), nil
+}
+
+func (*fakeCalls) CancelAllRisk(context.Context, string, async.Selector) (string, error) {
+	return "", nil
+}
+
+func (*fakeCalls) CancelAll(context.Context, string, async.Selector) (int, error) { return 0, nil }
+
+func (*fakeCalls) RedriveAll(context.Context, string, async.Selector) (int, error) { return 0, nil }
 
 func (*fakeCalls) CancelRisk(context.Context, string, string) (string, error) { return "", nil }
 
