@@ -186,11 +186,10 @@ func checkSource(to state.SourceKind, e *Event) error {
 
 // checkQueueOptions rejects the options that a source could not honor.
 func checkQueueOptions(source *clusterpb.Source, e *Event) error {
-	own := source.GetKind() == string(state.QueueSource) && source.GetConnection() == ""
-	if own || e.Group == "" && e.Priority == eventspb.Priority_PRIORITY_NORMAL && !e.Replace {
+	if source.GetKind() == string(state.QueueSource) || e.Group == "" && e.Priority == eventspb.Priority_PRIORITY_NORMAL && !e.Replace {
 		return nil
 	}
-	return errdefs.New(events.ErrInvalid, "a group, a priority and replace need a queue that the cluster stores itself")
+	return errdefs.New(events.ErrInvalid, "a group, a priority and replace need a queue")
 }
 
 // check rejects an event that could not be delivered unchanged.

@@ -20,6 +20,7 @@ import (
 // Calls stores and tracks asynchronous calls. [async.Calls] implements it.
 type Calls interface {
 	submission.Store
+	Selection
 	Accept(ctx context.Context, call *dispatch.Submission) (id string, err error)
 	SetProgress(ctx context.Context, app, queue, id string, value []byte) error
 	Status(ctx context.Context, app, id string) (*async.Status, error)
@@ -35,6 +36,11 @@ var callOperations = map[string]func(*Server, context.Context, *request) (*plugi
 	frame.OpStatus:   (*Server).status,
 	frame.OpResult:   (*Server).result,
 	frame.OpCancel:   (*Server).cancel,
+
+	frame.OpGroup:        (*Server).group,
+	frame.OpListCalls:    (*Server).listCalls,
+	frame.OpCancelCalls:  (*Server).cancelCalls,
+	frame.OpRedriveCalls: (*Server).redriveCalls,
 }
 
 // mayInvoke returns an error unless the caller may invoke a function of the request's app, or all of them if the name is empty.
@@ -111,9 +117,14 @@ func (s *Server) cancel(ctx context.Context, r *request) (*plugins.HostReply, er
 	if err != nil {
 		return nil, err
 	}
-	if risk != "" { // only a person can confirm that
-		return nil, problem(frame.ErrorConflict, "cancelling %s would %s", r.Target, risk)
+	if risk != "" {
+		return nil, unconfirmed(risk)
 	}
 	_, err = s.cfg.Calls.Cancel(ctx, r.on.App, r.Target)
 	return newReply(), err
+}
+
+// unconfirmed refuses a cancellation that has a risk, which only a person can accept.
+func unconfirmed(risk string) error {
+	return problem(frame.ErrorConflict, "the cancellation would %s", risk)
 }

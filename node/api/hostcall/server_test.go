@@ -276,7 +276,7 @@ func TestEveryOperationObeysPermissions(t *testing.T) {
 		op := string(m[1])
 		if _, ruled := operations[op]; !ruled && op != frame.OpProgress { // which changes only the caller's own status
 			_, err := n.ask(op, id, "{}")
-			n.wantFailure(map[bool]string{true: frame.ErrorDenied, false: frame.ErrorUnknownOperation}[callOperations[op] != nil], err)
+			n.wantFailure(frame.ErrorDenied, err)
 		}
 		for _, kind := range operations[op].kinds {
 			for _, target := range map[string][]string{
@@ -351,5 +351,26 @@ func TestAttributeThatLooksLikeAnOptionIsKept(t *testing.T) {
 	got := n.must(frame.OpGet, "bucket/pictures/egg", "").Attributes
 	if got.Get("sender-covey-size") != "large" || got.Get("sender-covey-colour") != "brown" || got.Get(frame.OptionSize) != "1" {
 		t.Errorf("the object has the attributes %v", got)
+	}
+}
+
+func TestFunctionFollowsOnlyTheCallsThatItMayMake(t *testing.T) {
+	t.Parallel()
+	n := open(t)
+	n.permissions = &clusterpb.Permissions{Rules: []string{"function/report: invoke"}}
+	id := n.must(frame.OpSubmit, "report", "", frame.OptionGroup, "acme").Attributes.Get(frame.OptionID)
+	if status := string(n.must(frame.OpStatus, id, "").Body); !strings.Contains(status, `"group":"acme"`) {
+		t.Errorf("the status is %s", status)
+	}
+	_, err := n.ask(frame.OpStatus, id, "", frame.OptionApp, "bank")
+	n.wantFailure(frame.ErrorNotFound, err)
+	_, err = n.ask(frame.OpCancelCalls, "", `{"group":"acme"}`)
+	n.wantFailure(frame.ErrorDenied, err)
+	_, err = n.ask(frame.OpCancelCalls, "", `{"function":"report"}`, frame.OptionApp, "bank")
+	n.wantFailure(frame.ErrorDenied, err)
+	_, err = n.ask(frame.OpCancelCalls, "", `{"function":"report","customer":"acme"}`)
+	n.wantFailure(frame.ErrorInvalid, err)
+	if reply := string(n.must(frame.OpCancelCalls, "", `{"function":"report","group":"acme"}`).Body); reply != `{"affected":1}` {
+		t.Errorf("got %s", reply)
 	}
 }

@@ -28,3 +28,12 @@ func Group(name string, g *eventspb.GroupInfo) wire.Group {
 	out.Total = out.Waiting + out.Running + out.Succeeded + out.Failed + out.Cancelled
 	return out
 }
+
+// Page returns the API's form of a page of calls.
+func Page(app state.AppName, page async.Listing) wire.Invocations {
+	out := wire.Invocations{More: page.More, Next: page.Next, List: wire.List[wire.Invocation]{Items: make([]wire.Invocation, len(page.Calls))}}
+	for i := range page.Calls {
+		out.Items[i] = Status(app, &page.Calls[i])
+	}
+	return out
+}
