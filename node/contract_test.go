@@ -2,8 +2,10 @@ package node_test
 
 import (
 	"context"
+	"errors"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/covey-dev/covey/node/client"
@@ -19,7 +21,8 @@ func TestInMemoryPlatformKeepsTheContract(t *testing.T) {
 	t.Parallel()
 	for name, check := range map[string]func(context.Context, *coveytest.Platform) error{
 		"sdk": func(ctx context.Context, p *coveytest.Platform) error {
-			return contract.Check(covey.WithPlatform(ctx, p.Call), contract.ThroughSDK)
+			ctx = covey.WithPlatform(ctx, p.Call)
+			return errors.Join(contract.Check(ctx, contract.ThroughSDK), contract.CheckCalls(ctx))
 		},
 		"grpc": func(ctx context.Context, p *coveytest.Platform) error {
 			return contract.Check(grpcplugin.WithPlatform(ctx, p.Call), contract.ThroughGRPC)
@@ -74,5 +77,27 @@ func TestNodeKeepsTheContract(t *testing.T) {
 		if !slices.Equal(orders, contract.Orders()) {
 			t.Errorf("%s: the queue holds %q", name, orders)
 		}
+	}
+}
+
+func TestNextRunOfATaskKeepsItsDepth(t *testing.T) {
+	t.Parallel()
+	cl := nodetest.Start(t, 1).Client()
+	defer cl.Close()
+	nodetest.Deploy(t, cl, "chain", filepath.Join(functions, "contract"), wire.FunctionSpec{})
+	id, err := cl.InvokeAsync(t.Context(), &client.Call{Function: "chain", Body: []byte("xx")}, client.AsyncOptions{})
+	var depths []string
+	for err == nil && id != "" {
+		var call *wire.Invocation
+		if call, err = cl.WaitInvocation(t.Context(), "", id); err != nil {
+			break
+		}
+		depths = append(depths, string(call.Progress))
+		var next strings.Builder
+		err = cl.InvocationResult(t.Context(), "", id, &next)
+		id = next.String()
+	}
+	if err != nil || !slices.Equal(depths, []string{"0", "0", "0"}) {
+		t.Errorf("the runs reported the depths %q: %v", depths, err)
 	}
 }

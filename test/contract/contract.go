@@ -91,6 +91,12 @@ func steps() []step {
 		{"invoke missing", "", "NotFound"},
 		{"submit other", "later", ""},
 		{"submit missing", "", "NotFound"},
+		{"submit other covey-priority=urgent", "", "InvalidRequest"},
+		{"submit other covey-replace=true", "", "InvalidRequest"},
+		{"submit other covey-group=..", "", "InvalidRequest"},
+		{"submit other covey-group=" + strings.Repeat("g", 257), "", "InvalidRequest"},
+		{"submit other covey-delay=32000000000", "", "InvalidRequest"},
+		{"send topic/news covey-group=acme", "", "InvalidRequest"},
 		{"fly other", "", "UnknownOperation"},
 	}
 }
@@ -100,8 +106,8 @@ func Orders() []string { return []string{"first", "second"} }
 
 // Other is the function "other". It returns its payload, or fails if that says so.
 func Other(_ context.Context, payload []byte) ([]byte, error) {
-	if string(payload) == "fail" {
-		return nil, covey.Errorf("NoWings", "it cannot fly")
+	if strings.HasPrefix(string(payload), "fail") {
+		return nil, covey.Final(covey.Errorf("NoWings", "it cannot fly"))
 	}
 	return payload, nil
 }

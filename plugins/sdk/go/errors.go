@@ -23,6 +23,9 @@ var (
 	ErrConflict = &Error{Type: frame.ErrorConflict, Message: "the item was modified concurrently", Platform: true}
 	// ErrOutcomeUnknown means that the operation may or may not have taken effect.
 	ErrOutcomeUnknown = &Error{Type: frame.ErrorOutcomeUnknown, Message: "the outcome is unknown", Platform: true}
+
+	errInvalid  = &Error{Type: frame.ErrorInvalid, Platform: true}
+	errTooLarge = &Error{Type: frame.ErrorTooLarge, Platform: true}
 )
 
 // Error is an error whose type is preserved across processes. A handler returns one,
@@ -72,8 +75,9 @@ func Final(err error) error {
 	return &retryError{error: err, final: true}
 }
 
-// RetryAfter asks for the next attempt of an event or an asynchronous call after delay, instead of the usual backoff. The
-// attempt still counts, and the longest delay is a day. RetryAfter returns nil if err is nil.
+// RetryAfter asks for the next attempt of an event or an asynchronous call after delay, instead of the usual backoff. Unless
+// the trigger sets attempts, that uses no attempt, lasts at least a second, and goes on until maxAge. The longest delay is a day.
+// RetryAfter returns nil if err is nil.
 func RetryAfter(err error, delay time.Duration) error {
 	if err == nil {
 		return nil

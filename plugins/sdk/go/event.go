@@ -39,13 +39,13 @@ func (s Source) Send(ctx context.Context, payload any, options ...EventOption) (
 // EventOption configures an event.
 type EventOption func(*frame.HostRequest)
 
-// WithKey keeps events with the same key in order.
+// WithKey keeps events or submitted calls with the same key in order.
 func WithKey(key string) EventOption { return WithAttribute(frame.OptionKey, key) }
 
 // WithType sets the event type, such as "order.placed".
 func WithType(name string) EventOption { return WithAttribute("type", name) }
 
-// WithDelay delays a queue message or a submitted call by d, which may be up to seven days.
+// WithDelay delays a queue message or a submitted call by d, which may be up to 366 days, or seven for a version by its number.
 func WithDelay(d time.Duration) EventOption {
 	return WithAttribute(frame.OptionDelay, strconv.FormatInt(d.Milliseconds(), 10))
 }

@@ -7,12 +7,13 @@
 //	sent := p.Events("queue/shipping")
 //
 // The same contract tests run against it and against a real node. It has no triggers, permissions or quotas:
-// events and asynchronous calls are only recorded.
+// events are only recorded. An asynchronous call runs, once, when a handler waits for it or for its group.
 package coveytest
 
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -39,6 +40,8 @@ type Platform struct {
 	functions map[string]Handler
 	events    map[string][]Event // by source, or "function/NAME"
 	stores    map[string]*store
+	calls     map[string]*call // by ID
+	progress  []json.RawMessage
 	serial    uint64 // the latest revision or id
 }
 
@@ -51,16 +54,21 @@ type Event struct {
 	Body                 []byte
 	Attributes           map[string]string
 	Delay                time.Duration
+	Group, Dedup         string
+	// Priority is empty if it is normal.
+	Priority covey.Priority
+	Replace  bool
+	// ReplacedBy is the ID of the event that has taken this one's place.
+	ReplacedBy string
 
-	dedup string
-	sent  time.Time
+	sent time.Time
 }
 
 // New returns a platform with empty sources, named as in covey.yaml: "queue/NAME", "topic/NAME", "bus/NAME",
 // "stream/NAME", "table/NAME" or "bucket/NAME". As on a node, a call that names any other fails with
 // [covey.ErrNotFound]. New panics for another kind.
 func New(sources ...string) *Platform {
-	p := &Platform{functions: map[string]Handler{}, events: map[string][]Event{}, stores: map[string]*store{}}
+	p := &Platform{functions: map[string]Handler{}, events: map[string][]Event{}, stores: map[string]*store{}, calls: map[string]*call{}}
 	for _, name := range sources {
 		switch kind, _, _ := strings.Cut(name, "/"); {
 		case isStore(kind):
@@ -125,8 +133,12 @@ func (p *Platform) Call(ctx context.Context, op, target string, attributes map[s
 			r.attributes[name] = value
 		}
 	}
-	if op == frame.OpInvoke {
+	switch op {
+	case frame.OpInvoke:
 		output, err := p.invoke(ctx, target, r.body)
+		return output, nil, err
+	case frame.OpStatus, frame.OpResult, frame.OpCancel, frame.OpGroup, frame.OpListCalls, frame.OpCancelCalls, frame.OpRedriveCalls:
+		output, err := p.serveCalls(ctx, r, target)
 		return output, nil, err
 	}
 	p.mu.Lock()
@@ -135,6 +147,11 @@ func (p *Platform) Call(ctx context.Context, op, target string, attributes map[s
 	case frame.OpSubmit, frame.OpSend:
 		reply, err := p.sendLocked(r, target)
 		return nil, reply, err
+	case frame.OpSubmitAll:
+		output, err := p.submitAllLocked(r, target)
+		return output, nil, err
+	case frame.OpProgress:
+		return nil, nil, p.progressLocked(r.body)
 	case frame.OpGet, frame.OpPut, frame.OpDelete, frame.OpList, frame.OpUpload, frame.OpAbort:
 		kind, rest, _ := strings.Cut(target, "/")
 		name, key, _ := strings.Cut(rest, "/")
@@ -204,18 +221,48 @@ func (p *Platform) sendLocked(r request, target string) (map[string]string, erro
 	}
 	e := Event{
 		Key: r.options[frame.OptionKey], ContentType: r.options[contentType], Body: r.body, Attributes: r.attributes,
-		Delay: time.Duration(delay) * time.Millisecond, dedup: r.options[frame.OptionDedup], sent: time.Now(),
+		Delay: time.Duration(min(delay, maxDelay.Milliseconds()+1)) * time.Millisecond, Dedup: r.options[frame.OptionDedup], sent: time.Now(),
+		Group: r.options[frame.OptionGroup], Priority: covey.Priority(r.options[frame.OptionPriority]), Replace: r.options[frame.OptionReplace] == "true",
+	}
+	if e.Priority == covey.Normal {
+		e.Priority = ""
+	}
+	if err := checkOptions(&e, target); err != nil {
+		return nil, err
 	}
 	at := slices.IndexFunc(p.events[target], func(earlier Event) bool {
-		return e.dedup != "" && earlier.dedup == e.dedup && time.Since(earlier.sent) < dedupWindow
+		return e.Dedup != "" && !e.Replace && earlier.Dedup == e.Dedup && time.Since(earlier.sent) < dedupWindow
 	})
 	if at < 0 {
 		p.serial++
 		e.ID = fmt.Sprint("event-", p.serial)
 		at = len(p.events[target])
-		p.events[target] = append(p.events[target], e)
+		p.addLocked(target, e)
 	}
 	return map[string]string{frame.OptionID: p.events[target][at].ID, frame.OptionPosition: strconv.Itoa(at + 1)}, nil
+}
+
+// addLocked records an event, and lets it replace the waiting ones with its key if it asks for that.
+func (p *Platform) addLocked(target string, e Event) {
+	for i := range p.events[target] {
+		earlier := &p.events[target][i]
+		c := p.calls[earlier.ID]
+		waits := earlier.ReplacedBy == "" && (c == nil || c.Status == "waiting")
+		if !e.Replace || earlier.Dedup != e.Dedup || !waits {
+			continue
+		}
+		earlier.ReplacedBy = e.ID
+		if c != nil {
+			c.Status = "cancelled"
+			c.ReplacedBy = e.ID
+		}
+	}
+	p.events[target] = append(p.events[target], e)
+	if function, ok := strings.CutPrefix(target, "function/"); ok {
+		p.calls[e.ID] = &call{body: e.Body, CallStatus: covey.CallStatus{
+			ID: e.ID, Function: function, Status: "waiting", Group: e.Group, Priority: e.Priority, Key: e.Key, Accepted: e.sent,
+		}}
+	}
 }
 
 // number parses an integer option, or returns otherwise if it is missing.

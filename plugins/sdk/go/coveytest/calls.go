@@ -1,0 +1,211 @@
+package coveytest
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/covey-dev/covey/plugins/frame"
+	covey "github.com/covey-dev/covey/plugins/sdk/go"
+)
+
+// A node's limits on the options of a call or a message.
+const (
+	maxGroup, maxOptionKey = 256, 4096
+	maxDelay               = 366 * 24 * time.Hour
+)
+
+// checkOptions returns the error with which a node would refuse an event's options, or nil.
+func checkOptions(e *Event, target string) error {
+	group := e.Group
+	badText := !utf8.ValidString(group) || strings.ContainsFunc(group, unicode.IsControl) || strings.Trim(group, " ") != group
+	queued := strings.HasPrefix(target, "queue/") || strings.HasPrefix(target, "function/")
+	switch {
+	case badText, len(group) > maxGroup, group == ".", group == "..":
+		return failure(frame.ErrorInvalid, "%.80q is not the name of a group", group)
+	case !slices.Contains([]covey.Priority{"", covey.High, covey.Low}, e.Priority):
+		return failure(frame.ErrorInvalid, "the priority must be high, normal or low, not %.40q", e.Priority)
+	case max(len(e.Key), len(e.Dedup)) > maxOptionKey:
+		return failure(frame.ErrorInvalid, "a key may have %d bytes", maxOptionKey)
+	case e.Replace && e.Dedup == "":
+		return failure(frame.ErrorInvalid, "replace needs an idempotency key, which says what to replace")
+	case e.Delay > maxDelay:
+		return failure(frame.ErrorInvalid, "a delay must be between 0 and 366 days")
+	case !queued && (group != "" || e.Priority != "" || e.Replace):
+		return failure(frame.ErrorInvalid, "a group, a priority and replace need a queue")
+	}
+	return nil
+}
+
+// call is the state of an asynchronous call. Platform.mu guards it.
+type call struct {
+	covey.CallStatus
+	body, output []byte
+	// ended is closed when the running handler has returned.
+	ended chan struct{}
+}
+
+// Progress returns the values that handlers have reported, as JSON and in order.
+func (p *Platform) Progress() []json.RawMessage {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Clone(p.progress)
+}
+
+func (p *Platform) progressLocked(value []byte) error {
+	if len(value) > frame.MaxProgress {
+		return failure(frame.ErrorTooLarge, "the progress has %d bytes; the limit is %d", len(value), frame.MaxProgress)
+	}
+	p.progress = append(p.progress, value)
+	return nil
+}
+
+func (p *Platform) submitAllLocked(r request, target string) ([]byte, error) {
+	var in struct {
+		Calls []struct {
+			Body                   []byte
+			Group, Priority, Dedup string
+			ContentType            string `json:"content_type"`
+			OrderKey               string `json:"order_key"`
+			DelayMS                int64  `json:"delay_ms"`
+			Replace                bool
+		}
+	}
+	if err := json.Unmarshal(r.body, &in); err != nil {
+		return nil, failure(frame.ErrorInvalid, "%v", err)
+	}
+	var ids []string
+	var refused []map[string]string
+	for _, c := range in.Calls {
+		reply, err := p.sendLocked(request{op: frame.OpSubmit, body: c.Body, attributes: map[string]string{}, options: map[string]string{
+			contentType: c.ContentType, frame.OptionGroup: c.Group, frame.OptionPriority: c.Priority, frame.OptionKey: c.OrderKey,
+			frame.OptionDedup: c.Dedup, frame.OptionDelay: strconv.FormatInt(c.DelayMS, 10), frame.OptionReplace: strconv.FormatBool(c.Replace),
+		}}, target)
+		if errors.Is(err, covey.ErrNotFound) {
+			return nil, err
+		}
+		if refusal, ok := errors.AsType[*covey.Error](err); ok {
+			refused = append(refused, map[string]string{"reason": refusal.Message})
+		}
+		ids = append(ids, reply[frame.OptionID])
+	}
+	return json.Marshal(map[string]any{"ids": ids, "refused": refused})
+}
+
+// serveCalls serves the operations on submitted calls. A call runs when a handler waits for it or for its group.
+func (p *Platform) serveCalls(ctx context.Context, r request, target string) ([]byte, error) {
+	var s covey.Selector
+	var id string
+	switch r.op {
+	case frame.OpGroup:
+		s.Group = target
+	case frame.OpListCalls, frame.OpCancelCalls, frame.OpRedriveCalls:
+		if err := json.Unmarshal(r.body, &s); err != nil {
+			return nil, failure(frame.ErrorInvalid, "%v", err)
+		}
+	default:
+		id = target
+	}
+	if target == "" && r.body == nil {
+		return nil, failure(frame.ErrorInvalid, "%s needs the ID of a call or the name of a group", r.op)
+	}
+	if r.options[frame.OptionWait] != "" {
+		for _, c := range p.selected(s, id) {
+			p.run(ctx, c)
+		}
+	}
+	calls := p.selected(s, id)
+	if id != "" && len(calls) == 0 {
+		return nil, failure(frame.ErrorNotFound, "there is no call %s", id)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return answerLocked(r.op, calls)
+}
+
+func answerLocked(op string, calls []*call) ([]byte, error) {
+	counts := map[string]int{"total": len(calls)}
+	for _, c := range calls {
+		counts[c.Status]++
+		switch {
+		case (op == frame.OpCancel || op == frame.OpCancelCalls) && !c.Done():
+			c.Status = "cancelled"
+			counts["affected"]++
+		case op == frame.OpRedriveCalls && c.Status == "failed":
+			c.Status = "waiting"
+			c.Error = nil
+			counts["affected"]++
+		}
+	}
+	switch {
+	case op == frame.OpStatus:
+		return json.Marshal(calls[0])
+	case op == frame.OpListCalls:
+		return json.Marshal(map[string]any{"items": calls})
+	case op == frame.OpResult && calls[0].Status != "succeeded":
+		return nil, failure(frame.ErrorConflict, "there is no result: the call is %s", calls[0].Status)
+	case op == frame.OpResult:
+		return calls[0].output, nil
+	case op == frame.OpCancel && counts["affected"] == 0:
+		return nil, failure(frame.ErrorNotFound, "call %s has already finished", calls[0].ID)
+	}
+	return json.Marshal(counts)
+}
+
+// selected returns the calls that match a selector and, unless it is empty, an ID. They are in the order of their submission.
+func (p *Platform) selected(s covey.Selector, id string) []*call {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	calls := slices.SortedFunc(maps.Values(p.calls), func(a, b *call) int { return cmp.Or(cmp.Compare(len(a.ID), len(b.ID)), cmp.Compare(a.ID, b.ID)) })
+	differs := func(wanted, value string) bool { return wanted != "" && wanted != value }
+	return slices.DeleteFunc(calls, func(c *call) bool {
+		otherError := s.ErrorType != "" && (c.Error == nil || c.Error.Type != s.ErrorType)
+		otherTime := c.Accepted.Before(s.Since) || !s.Until.IsZero() && !c.Accepted.Before(s.Until)
+		other := differs(id, c.ID) || differs(s.Function, c.Function) || differs(s.Group, c.Group)
+		return other || differs(s.Status, c.Status) || otherError || otherTime
+	})
+}
+
+// run gives a waiting call one attempt, whatever its delay, and waits for a running one.
+func (p *Platform) run(ctx context.Context, c *call) {
+	p.mu.Lock()
+	status, ended := c.Status, c.ended
+	if status == "waiting" {
+		c.Status = "running"
+		c.ended = make(chan struct{})
+		defer close(c.ended)
+	}
+	p.mu.Unlock()
+	if status == "running" {
+		select {
+		case <-ended:
+		case <-ctx.Done():
+		}
+	}
+	if status != "waiting" {
+		return
+	}
+	output, err := p.invoke(ctx, c.Function, c.body)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if c.Done() { // it was cancelled meanwhile
+		return
+	}
+	c.Status = "succeeded"
+	c.Attempts = 1
+	c.Finished = time.Now()
+	c.output = output
+	if raised, ok := errors.AsType[*covey.Error](err); ok {
+		c.Status = "failed"
+		c.Reason = raised.Error()
+		c.Error = &covey.CallError{Type: raised.Type, Message: raised.Message}
+	}
+}

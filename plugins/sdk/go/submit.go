@@ -1,0 +1,176 @@
+package covey
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+
+	"github.com/covey-dev/covey/plugins/frame"
+)
+
+// Priority says which waiting calls or messages of a queue go first.
+type Priority string
+
+// The priorities.
+const (
+	High   Priority = "high"
+	Normal Priority = "normal"
+	Low    Priority = "low"
+)
+
+// WithGroup says whose work a submitted call or a queue's message is, such as a customer's. The groups of a queue take turns.
+func WithGroup(name string) EventOption { return WithAttribute(frame.OptionGroup, name) }
+
+// WithPriority lets a submitted call or a queue's message go before, or after, the others that wait.
+func WithPriority(p Priority) EventOption { return WithAttribute(frame.OptionPriority, string(p)) }
+
+// WithReplace makes a submitted call or a queue's message take the place of the waiting one with the same [WithDedup].
+// If none waits, it is added. Together with [WithDelay], that is a debounce.
+func WithReplace() EventOption { return WithAttribute(frame.OptionReplace, "true") }
+
+// Submission is one of the calls of [SubmitAll].
+type Submission struct {
+	Payload any
+	Options []EventOption
+}
+
+// The node's limits on one request of SubmitAll.
+const maxBulkCalls, maxBulkPayload, maxBulkBytes = 256, 32 << 10, 256 << 10
+
+// bulkCall is a call in the body of [frame.OpSubmitAll].
+type bulkCall struct {
+	ContentType string `json:"content_type,omitempty"`
+	Body        []byte `json:"body,omitempty"`
+	Group       string `json:"group,omitempty"`
+	Priority    string `json:"priority,omitempty"`
+	OrderKey    string `json:"order_key,omitempty"`
+	Dedup       string `json:"dedup,omitempty"`
+	Replace     bool   `json:"replace,omitempty"`
+	DelayMS     int64  `json:"delay_ms,omitempty"`
+}
+
+// SubmitAll is like [Submit] for many calls of one function, which it stores in their order and with few writes. options
+// apply to all calls, and those of a call override them. It returns an ID for each call, and "" for one that has not been
+// stored, or whose outcome is unknown. The error then says why. A refused call does not stop the others.
+func SubmitAll(ctx context.Context, name string, calls []Submission, options ...EventOption) (ids []string, _ error) {
+	b := &bulk{name: name, ids: make([]string, 0, len(calls))}
+	var err error
+	for i := 0; i < len(calls) && err == nil; i++ {
+		err = b.add(ctx, calls[i].Payload, append(options[:len(options):len(options)], calls[i].Options...))
+	}
+	if err == nil {
+		err = b.flush(ctx)
+	}
+	return b.ids[:len(calls)], errors.Join(append(b.refusals, err)...)
+}
+
+// bulk collects the calls of the next request.
+type bulk struct {
+	name     string
+	calls    []bulkCall
+	bytes    int
+	ids      []string
+	refusals []error
+}
+
+func (b *bulk) add(ctx context.Context, payload any, options []EventOption) error {
+	body, contentType, err := encode(payload)
+	if err != nil {
+		return err
+	}
+	call, fits := bulkCallOf(options)
+	call.Body = body
+	call.ContentType = contentType
+	const fields = 256
+	size := fields + len(body) + len(call.Group) + len(call.OrderKey) + len(call.Dedup)
+	alone := !fits || contentType == "" || len(body) > maxBulkPayload // together, no content type would mean JSON
+	if alone || len(b.calls) == maxBulkCalls || b.bytes+size > maxBulkBytes {
+		if err := b.flush(ctx); err != nil {
+			return err
+		}
+	}
+	if !alone {
+		b.calls = append(b.calls, call)
+		b.bytes += size
+		return nil
+	}
+	id, err := Submit(ctx, b.name, payload, options...)
+	if errors.Is(err, errInvalid) || errors.Is(err, errTooLarge) {
+		b.refusals = append(b.refusals, fmt.Errorf("call %d: %w", len(b.ids), err))
+		err = nil
+	}
+	b.ids = append(b.ids, id)
+	return err
+}
+
+// bulkCallOf returns a call with the options. fits is false if it has attributes, for which it needs a request of its own.
+func bulkCallOf(options []EventOption) (call bulkCall, fits bool) {
+	var request frame.HostRequest
+	for _, option := range options {
+		option(&request)
+	}
+	var err error
+	for _, a := range request.Attributes {
+		switch a.Name {
+		case frame.OptionGroup:
+			call.Group = a.Value
+		case frame.OptionPriority:
+			call.Priority = a.Value
+		case frame.OptionKey:
+			call.OrderKey = a.Value
+		case frame.OptionDedup:
+			call.Dedup = a.Value
+		case frame.OptionReplace:
+			call.Replace = a.Value == "true"
+		case frame.OptionDelay:
+			call.DelayMS, err = strconv.ParseInt(a.Value, 10, 64)
+		default:
+			return call, false
+		}
+	}
+	return call, err == nil
+}
+
+func (b *bulk) flush(ctx context.Context) error {
+	if len(b.calls) == 0 {
+		return nil
+	}
+	var reply struct {
+		IDs     []string
+		Refused []struct{ Reason string }
+	}
+	if err := callJSON(ctx, &frame.HostRequest{Op: frame.OpSubmitAll, Target: b.name}, map[string]any{"calls": b.calls}, &reply); err != nil {
+		return err
+	}
+	if len(reply.IDs) != len(b.calls) {
+		return fmt.Errorf("submit %d calls of %s: the reply has %d IDs", len(b.calls), b.name, len(reply.IDs))
+	}
+	for _, id := range reply.IDs {
+		if id == "" && len(reply.Refused) > 0 {
+			b.refusals = append(b.refusals, fmt.Errorf("call %d: %w", len(b.ids), &Error{Type: frame.ErrorInvalid, Message: reply.Refused[0].Reason, Platform: true}))
+			reply.Refused = reply.Refused[1:]
+		}
+		b.ids = append(b.ids, id)
+	}
+	b.calls = nil
+	b.bytes = 0
+	return nil
+}
+
+// callJSON makes a host call whose body and reply are JSON. in may be nil.
+func callJSON(ctx context.Context, request *frame.HostRequest, in, out any) error {
+	body, _, err := encode(in)
+	if err != nil {
+		return err
+	}
+	reply, err := callHost(ctx, request, body)
+	if err != nil {
+		return err
+	}
+	if err := json.Unmarshal(reply.body, out); err != nil {
+		return fmt.Errorf("decode the reply to %s: %w", request.Op, err)
+	}
+	return nil
+}
