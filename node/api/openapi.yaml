@@ -1478,6 +1478,27 @@ paths:
       summary: Counts the calls and messages of a group (experimental)
       tags: [selection]
       x-experimental: true
+  /v1/apps/{app}/groups/{group}/map:
+    put:
+      description: The group's counts show the last report for a day.
+      operationId: reportMap
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: group, required: true, schema: {type: string}}
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/MapReport'}}}}
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Tells the cluster how far the map is whose calls form a group (experimental)
+      tags: [selection]
+      x-experimental: true
   /v1/apps/{app}/invocations:
     get:
       description: Unfinished calls come first, and then the finished ones, oldest first. since and until refer to when a call was accepted. Even a short or empty page may be followed by another.
@@ -5366,6 +5387,9 @@ components:
           minimum: 0
           type: integer
         group: {type: string}
+        map:
+          $ref: '#/components/schemas/MapReport'
+          description: '`map` is set if the group is a map''s. It also counts the inputs that have no call yet.'
         running: {minimum: 0, type: integer}
         succeeded: {minimum: 0, type: integer}
         total: {description: '`total` is the sum of the other five.', minimum: 0, type: integer}
@@ -5965,6 +5989,26 @@ components:
           items: {type: string}
           type: array
       required: [items]
+      type: object
+    MapReport:
+      description: 'MapReport is what a map knows of its run. It counts inputs, while the counts of the map''s group count calls: an input may share a call, need several, or fail without one.'
+      properties:
+        failed: {type: integer}
+        function: {type: string}
+        last_failure: {description: '`last_failure` names the input that has failed last, and its error.', type: string}
+        status:
+          description: '`status` is "running" until the map has an outcome for each input, or has been stopped.'
+          enum: [running, finished, stopped]
+          type: string
+        succeeded: {type: integer}
+        total:
+          description: '`total` is the number of inputs, or 0 while the map does not know it.'
+          type: integer
+        updated:
+          description: '`updated` is when the cluster got the report. A running map reports at least once a minute.'
+          format: date-time
+          type: string
+      required: [function, status, total, succeeded, failed]
       type: object
     Moved:
       description: Moved is the number of messages purged, redriven or made due.

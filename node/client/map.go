@@ -129,6 +129,8 @@ type MapOptions struct {
 	// Batch, if not 0, gives each call an array of up to that many inputs, whose Body must be JSON. The function
 	// returns an array with a result for each. If a call fails, each of its inputs gets an array of its own.
 	Batch int
+	// Priority is that of the calls; see [wire.CallOptions]. Their group is [MapGroup].
+	Priority string
 	// Unordered reports results as they arrive.
 	Unordered bool
 	// StopAfter, if not 0, ends the run with [ErrFirstFailed] if that many first inputs have failed and none
@@ -150,7 +152,7 @@ type MapOptions struct {
 	Failure func(_ MapResult, final bool)
 	// Progress, if set, is called ten times a second.
 	Progress func(MapProgress)
-	// Total, if set, returns the number of inputs, or 0. The cluster's metrics then show all the work that waits.
+	// Total, if set, returns the number of inputs, or 0. The run's group and the cluster's metrics then show all the work that waits.
 	Total func() int
 }
 
@@ -164,6 +166,9 @@ func (o *MapOptions) validate() error {
 	}
 	if o.Batch < 0 || o.Batch > MaxMapBatch {
 		errs = append(errs, fmt.Errorf("MapOptions.Batch: %d is not between 0 and %d", o.Batch, MaxMapBatch))
+	}
+	if err := (&wire.CallOptions{Priority: o.Priority}).Validate(); err != nil {
+		errs = append(errs, fmt.Errorf("MapOptions.Priority: %w", err))
 	}
 	if o.Result == nil {
 		errs = append(errs, errors.New("MapOptions.Result is required"))
@@ -207,6 +212,9 @@ func (c *Client) Map(ctx context.Context, inputs <-chan MapInput, opts MapOption
 	}
 	if err == nil && r.stopped {
 		err = ErrFirstFailed
+	}
+	if !errors.Is(err, errOutage) {
+		r.reportEnd(ctx, err == nil)
 	}
 	return r.progress, err
 }

@@ -39,14 +39,15 @@ type fakeQueue struct {
 	outages   int      // requests that are yet to be refused
 	peak      int      // the most calls that the client had not seen finished
 	open      map[string]bool
-	version   uint64 // runs every call
+	options   map[string]bool // each group and priority
+	version   uint64          // runs every call
 	// quota limits the bytes of calls, and stored is the most that they have had.
 	quota, stored int64
 	drops         int // responses that are yet to be dropped
 }
 
 func newFakeQueue() *fakeQueue {
-	q := &fakeQueue{calls: map[string]*wire.FoundInvocation{}, keys: map[string]bool{}, open: map[string]bool{}, version: 1, quota: 1 << 30}
+	q := &fakeQueue{calls: map[string]*wire.FoundInvocation{}, keys: map[string]bool{}, open: map[string]bool{}, options: map[string]bool{}, version: 1, quota: 1 << 30}
 	q.HandleFunc("GET /v1/apps/default/functions/f/resolution", func(w http.ResponseWriter, _ *http.Request) {
 		_ = json.NewEncoder(w).Encode(wire.ResolvedVersion{Number: q.version})
 	})
@@ -120,6 +121,7 @@ func (q *fakeQueue) acceptOne(w http.ResponseWriter, r *http.Request) {
 		return
 	default:
 		q.keys[key] = true
+		q.options[r.Header.Get(wire.HeaderGroup)+" "+r.Header.Get(wire.HeaderPriority)] = true
 		q.accept(r.Header.Get(wire.HeaderRequestID), body)
 	}
 	w.WriteHeader(http.StatusAccepted)
@@ -134,6 +136,7 @@ func (q *fakeQueue) acceptMany(w http.ResponseWriter, r *http.Request) {
 		if string(call.Body) == "refuse" {
 			out.Refused = append(out.Refused, wire.RefusedSubmission{ID: call.ID, Reason: "no"})
 		} else if !q.keys[in.Key] {
+			q.options[call.Group+" "+call.Priority] = true
 			q.accept(call.ID, call.Body)
 		}
 	}
@@ -356,7 +359,7 @@ func TestMapSurvivesTheLossOfItsNode(t *testing.T) {
 			q := newFakeQueue()
 			var once sync.Once
 			lost := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if strings.HasSuffix(r.URL.Path, "/lookup") {
+				if !strings.HasSuffix(r.URL.Path, "/submissions") {
 					q.ServeHTTP(w, r)
 					return
 				}
@@ -474,22 +477,35 @@ func TestMapFailsAnInputThatChangesOrVanishes(t *testing.T) {
 	}
 }
 
-// Quick inputs widen the window, which the slow ones after them would fill for hours.
-func TestMapWithdrawsWhatItHasQueuedTooEarly(t *testing.T) {
+func TestMapIsAGroupAndReportsItsInputs(t *testing.T) {
 	t.Parallel()
-	q := newFakeQueue()
-	want := append(numbers(200), slices.Repeat([]string{"wait"}, 200)...)
-	overfull := false
-	opts := client.MapOptions{Progress: func(p client.MapProgress) {
-		q.with(func() {
-			waiting := q.count(wire.InvocationWaiting)
-			overfull = overfull || p.Succeeded >= 200 && len(q.submitted) > 200
-			q.released = q.released || overfull && waiting < 24
+	for name, hasGroups := range map[string]bool{"with groups": true, "during an upgrade": false} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			q := newFakeQueue()
+			var reports []wire.MapReport
+			q.HandleFunc("PUT /v1/apps/default/groups/map:run/map", func(w http.ResponseWriter, r *http.Request) {
+				var report wire.MapReport
+				_ = json.NewDecoder(r.Body).Decode(&report)
+				reports = append(reports, report)
+				if !hasGroups {
+					refuseWith(w, 409, wire.CodeConflict)
+				}
+			})
+			opts := client.MapOptions{Priority: wire.PriorityLow, Total: func() int { return 4 }}
+			if _, _, err := mapTexts(t.Context(), mapper(t, 0, q), opts, "a", "bad", "b", strings.Repeat("large", 10_000)); err != nil {
+				t.Fatal(err)
+			}
+			want := wire.MapReport{Function: "f", Status: wire.MapRunning, Total: 4}
+			options := " low"
+			if hasGroups {
+				want = wire.MapReport{Function: "f", Status: wire.MapFinished, Total: 4, Succeeded: 3, Failed: 1, LastFailure: "input 2: unexpected EOF"}
+				options = "map:run low"
+			}
+			if last := reports[len(reports)-1]; last != want || len(q.options) != 1 || !q.options[options] {
+				t.Errorf("the last report is %+v, and the calls had the options %v", last, q.options)
+			}
 		})
-	}}
-	got, progress, err := mapTexts(t.Context(), mapper(t, 0, q), opts, want...)
-	if err != nil || !slices.Equal(got, want) || progress.Succeeded != len(want) {
-		t.Errorf("got %d results, %+v, %v", len(got), progress, err)
 	}
 }
 

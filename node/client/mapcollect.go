@@ -77,7 +77,7 @@ func (r *mapRun) repeats(c *mapCall, status *wire.Invocation, failure error) boo
 	case failure == nil:
 		return false
 	case status.Status == wire.InvocationCancelled:
-		return c.withdrawn || c.earlier
+		return c.earlier
 	case status.Dropped: // the run's other calls may have taken the room
 		return !c.alone && c.charge.stored+status.Bytes < r.window.room()
 	}

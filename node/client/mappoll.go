@@ -22,9 +22,6 @@ const (
 	// searchedOldest is how many of the oldest calls a sweep searches in the queue too. A call that was
 	// purged, or that lost its node on every attempt, never gets a result, and becomes the oldest.
 	searchedOldest = 8
-	// After overfullSweeps with far more calls than its window, a run withdraws the newest. Without that, a
-	// thousand slow inputs that follow quick ones would keep other callers waiting, and could expire.
-	overfullSweeps, minWithdrawn = 4, 16
 	// A call is a straggler after straggleFactor times the mean, but nobody minds less than minStraggle.
 	straggleFactor, minStraggle = 5, 10 * time.Second
 	// cleanUpTimeout limits the cancelling and releasing after an early end.
@@ -41,7 +38,6 @@ type mapPoller struct {
 	began, swept  time.Time
 	// moved is set if a call has finished since the last sweep.
 	moved    bool
-	overfull int
 	waitsFor string
 	// warned is set once Failure has had an attempt.
 	warned bool
@@ -52,7 +48,6 @@ type mapPoll struct {
 	ids            []string
 	upcoming       int
 	sweep, explain bool
-	withdraw       []string
 
 	mapFound
 	// missing has the calls that the cluster no longer has.
@@ -95,7 +90,6 @@ func (r *mapRun) poll(ctx context.Context) {
 	}
 	if poll.sweep {
 		poll.explain = !p.moved && len(r.pending) > 0
-		poll.withdraw = idsOf(r.overflow())
 		p.moved = false
 		p.swept = time.Now()
 	}
@@ -111,29 +105,8 @@ func (r *mapRun) poll(ctx context.Context) {
 	})
 }
 
-// overflow returns the calls to withdraw in this sweep.
-func (r *mapRun) overflow() []*mapCall {
-	size := r.window.size(true)
-	if len(r.pending) < 2*size+minWithdrawn {
-		r.poller.overfull = 0
-		return nil
-	}
-	r.poller.overfull++
-	if r.poller.overfull < overfullSweeps {
-		return nil
-	}
-	newest := r.pending[max(size, len(r.pending)-wire.MaxLookup):]
-	for _, c := range newest {
-		c.withdrawn = true
-	}
-	return newest
-}
-
 // ask makes the requests of a poll.
 func (r *mapRun) ask(ctx context.Context, poll *mapPoll) (err error) {
-	if _, err := r.cancel(ctx, poll.withdraw, wire.InvocationWaiting); err != nil && !transient(err) {
-		return err
-	}
 	first := min(len(poll.ids), wire.MaxLookup)
 	poll.mapFound, err = r.lookUp(ctx, wire.InvocationLookup{IDs: poll.ids[:first], Function: r.Call.Function, Run: r.Run, Upcoming: poll.upcoming})
 	if err != nil {
@@ -191,8 +164,6 @@ func (r *mapRun) applyPoll(poll *mapPoll) {
 	r.pending = slices.DeleteFunc(r.pending, func(c *mapCall) bool {
 		status := poll.calls[c.id]
 		switch {
-		case poll.missing[c.id] && c.withdrawn: // its cancellation was cut off before it left a result
-			r.repeat(c)
 		case poll.missing[c.id]:
 			r.complete(c, MapResult{Err: fmt.Errorf("%w: the cluster no longer has call %s; its queue may have been purged", ErrNotFound, c.id)})
 		case status == nil:
@@ -306,9 +277,8 @@ func (r *mapRun) lookUp(ctx context.Context, lookup wire.InvocationLookup) (mapF
 	return found, nil
 }
 
-// cancel cancels those of the calls that have one of the statuses, and returns the last status of all that the cluster has.
-// A call that begins between its lookup and its cancellation is stopped.
-func (r *mapRun) cancel(ctx context.Context, ids []string, statuses ...string) (map[string]*wire.FoundInvocation, error) {
+// cancel cancels the calls that have not ended, and returns the last status of all that the cluster has.
+func (r *mapRun) cancel(ctx context.Context, ids []string) (map[string]*wire.FoundInvocation, error) {
 	all := map[string]*wire.FoundInvocation{}
 	for page := range slices.Chunk(ids, 4*mapRequests) {
 		found, err := r.find(ctx, page, true)
@@ -319,7 +289,7 @@ func (r *mapRun) cancel(ctx context.Context, ids []string, statuses ...string) (
 		errs := make([]error, len(page))
 		var cancels sync.WaitGroup
 		for i, id := range page {
-			if call := found[id]; call != nil && slices.Contains(statuses, call.Status) {
+			if call := found[id]; call != nil && !call.Done() {
 				cancels.Go(func() {
 					switch err := r.client.CancelInvocation(ctx, r.Call.App, id); {
 					case err == nil:
@@ -343,7 +313,7 @@ func (r *mapRun) cancel(ctx context.Context, ids []string, statuses ...string) (
 func (r *mapRun) cleanUp(ctx context.Context) error {
 	ctx, stop := context.WithTimeout(ctx, cleanUpTimeout)
 	defer stop()
-	found, err := r.cancel(ctx, idsOf(r.pending), wire.InvocationWaiting, wire.InvocationRunning)
+	found, err := r.cancel(ctx, idsOf(r.pending))
 	for _, c := range r.pending {
 		switch call := found[c.id]; {
 		case call == nil && err != nil, call != nil && !call.Done():

@@ -46,6 +46,7 @@ type mapRun struct {
 	sender    mapSender
 	pending   []*mapCall // the calls that the cluster may have, oldest first
 	poller    mapPoller
+	reporter  mapReporter
 	downloads []*mapCall
 	fetching  int
 	// aside holds the failed calls that get a second try, oldest first. lastBusy is when the run last had a call beside them.
@@ -91,8 +92,6 @@ type mapCall struct {
 	input MapInput
 	// unsure means that the cluster may already have the call, and adopted that it did.
 	unsure, adopted bool
-	// withdrawn means that Map has cancelled the call to make it again later.
-	withdrawn bool
 	// alone means that the call has met a full quota, and waits until the run holds nothing else.
 	alone bool
 	// again means that the call is repeated after its release, and repeats how often it has been.
@@ -121,7 +120,7 @@ func newMapRun(c *Client, inputs <-chan MapInput, opts MapOptions) *mapRun {
 	}
 }
 
-// begin sets the run's version, unless the caller has, and learns how much room the app has.
+// begin sets the run's version, unless the caller has, learns how much room the app has, and announces the run.
 func (r *mapRun) begin(ctx context.Context) error {
 	if r.Version == 0 {
 		err := r.persist(ctx, func() error {
@@ -136,10 +135,11 @@ func (r *mapRun) begin(ctx context.Context) error {
 		}
 	}
 	found, err := r.lookUp(ctx, wire.InvocationLookup{Function: r.Call.Function})
-	if err == nil {
-		r.window.observe(found.backlog, 0, 0, time.Now())
+	if err != nil {
+		return err
 	}
-	return err
+	r.window.observe(found.backlog, 0, 0, time.Now())
+	return r.announce(ctx)
 }
 
 // loop returns once every input is reported and released, or a run that has stopped has no calls left.
@@ -176,6 +176,7 @@ func (r *mapRun) loop(ctx context.Context) error {
 			r.releaseDue = true
 			r.closeStaleBatch()
 			r.showProgress()
+			r.reportIfDue(ctx)
 		}
 	}
 }
@@ -272,6 +273,7 @@ func (r *mapRun) finish(item *mapItem, earlier bool) {
 		r.succeeded = r.succeeded || !item.Saved
 		return
 	}
+	r.noteFailure(item)
 	if r.Failure != nil {
 		r.Failure(item.MapResult, true)
 	}

@@ -226,7 +226,10 @@ func (r *mapRun) adopt(ctx context.Context, calls []*mapCall, search bool) (appl
 func (r *mapRun) submitTogether(ctx context.Context, calls []*mapCall, key string, alone bool) (apply func() error) {
 	in := wire.Submissions{Key: key, Qualifier: fmt.Sprint(r.Version), Attributes: r.Call.Attributes, Watched: true}
 	for _, c := range calls {
-		in.Calls = append(in.Calls, wire.Submission{ID: c.id, Name: c.input.InputName, ContentType: c.input.ContentType, Body: c.input.Body, Input: c.input.Object, Output: c.input.Output})
+		in.Calls = append(in.Calls, wire.Submission{
+			ID: c.id, Name: c.input.InputName, ContentType: c.input.ContentType, Body: c.input.Body, Input: c.input.Object, Output: c.input.Output,
+			CallOptions: wire.CallOptions{Group: r.reporter.group, Priority: r.Priority},
+		})
 	}
 	var out *wire.Submitted
 	inDoubt, err := r.persistSubmission(ctx, func(ctx context.Context) (err error) {
@@ -265,7 +268,9 @@ func (r *mapRun) upload(ctx context.Context, c *mapCall, key string, alone bool)
 			t.watch()
 		}
 		call.Open = func() (io.ReadCloser, error) { return t.open(&c.input) }
-		_, err := r.client.Submit(t.ctx, &call, AsyncOptions{Key: key, Watched: true, InputName: c.input.InputName, Output: c.input.Output})
+		_, err := r.client.Submit(t.ctx, &call, AsyncOptions{
+			Key: key, Watched: true, InputName: c.input.InputName, Output: c.input.Output, Group: r.reporter.group, Priority: r.Priority,
+		})
 		unreadable, err = t.end(err)
 		return err
 	})

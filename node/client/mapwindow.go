@@ -11,7 +11,7 @@ const (
 	// minWaiting is how many calls wait in the queue at least, so that a free CPU finds one.
 	minWaiting = 4
 	// waitingTime is how much work waits in the queue, at the run's recent speed. It covers the time
-	// from a call's end to the next submission, and is about how long another caller waits behind the run.
+	// from a call's end to the next submission.
 	waitingTime = 250 * time.Millisecond
 	// A run leaves 1/reservedParts of the quota to the app's other writes, and half of the remaining room.
 	reservedParts = 20
@@ -19,8 +19,8 @@ const (
 	callOverhead = 1 << 10
 )
 
-// mapWindow decides how many calls and bytes a run has in the cluster. A function's queue is first
-// in, first out, so the run keeps its own part of it short. It does no I/O.
+// mapWindow decides how many calls and bytes a run has in the cluster. Each waiting call takes storage,
+// must be polled and ages, so the run keeps only enough of them to fill the places that come free. It does no I/O.
 type mapWindow struct {
 	limit   int
 	backlog wire.CallBacklog

@@ -64,6 +64,11 @@ func (c *Client) RunSQL(ctx context.Context, app, name, database string, in wire
 	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/databases/"+url.PathEscape(database)+"/sql", in, &out, false)
 }
 
+// ReportMap tells the cluster how far the map is whose calls form a group. The group's counts show the last report for a day.
+func (c *Client) ReportMap(ctx context.Context, app, group string, in wire.MapReport) error {
+	return c.fetch(ctx, "PUT", "/v1/apps/"+url.PathEscape(app)+"/groups/"+url.PathEscape(group)+"/map", in, nil, true)
+}
+
 // Advisories describes the cluster's advisory data for each ecosystem.
 func (c *Client) Advisories(ctx context.Context) ([]wire.AdvisoryData, error) {
 	var out wire.List[wire.AdvisoryData]

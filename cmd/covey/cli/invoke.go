@@ -37,6 +37,10 @@ type invokeFlags struct {
 // groupFlags adds the flags that calls and a queue's messages share.
 func groupFlags(cmd *cobra.Command, what string, group, priority *string) {
 	cmd.Flags().StringVar(group, "group", "", "whose "+what+" it is, such as a customer ID; the groups of a queue take turns")
+	priorityFlag(cmd, what, priority)
+}
+
+func priorityFlag(cmd *cobra.Command, what string, priority *string) {
 	cmd.Flags().StringVar(priority, "priority", "", "high, normal or low; a waiting "+what+" of a higher priority goes first")
 	_ = cmd.RegisterFlagCompletionFunc("priority", cobra.FixedCompletions( // the flag exists
 		[]string{wire.PriorityHigh, wire.PriorityNormal, wire.PriorityLow}, cobra.ShellCompDirectiveNoFileComp))

@@ -386,3 +386,21 @@ func (s mapSummary) sentence() string {
 	}
 	return text
 }
+
+// showMap prints the group of a map, as its command has reported it.
+func (s *session) showMap(g *wire.Group) error {
+	m := g.Map
+	t := newTable("group", g.Group)
+	t.row("function", m.Function)
+	t.row("status", fmt.Sprintf("%s, as of %s", m.Status, cell(m.Updated)))
+	if m.Total > 0 {
+		t.row("inputs", m.Total)
+	}
+	t.row("succeeded", m.Succeeded)
+	t.row("failed", m.Failed)
+	if m.LastFailure != "" {
+		t.row("last failure", m.LastFailure)
+	}
+	t.row("calls", fmt.Sprintf("%d running, %d waiting", g.Running, g.Waiting))
+	return t.write(s.env.Stdout)
+}

@@ -154,6 +154,9 @@ that have ended last until a day after the group's last one.`,
 			if err != nil {
 				return fmt.Errorf("count the calls of group %q: %w", group, err)
 			}
+			if counts.Map != nil && !g.json() {
+				return g.showMap(counts)
+			}
 			t := newTable("GROUP", "WAITING", "RUNNING", "SUCCEEDED", "FAILED", "CANCELLED", "TOTAL")
 			t.row(counts.Group, counts.Waiting, counts.Running, counts.Succeeded, counts.Failed, counts.Cancelled, counts.Total)
 			return g.printTable(t, counts)

@@ -2,8 +2,11 @@ package invocation
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/covey-dev/covey/events/async"
@@ -17,6 +20,8 @@ import (
 // Selection counts groups, and acts on the calls that a selector matches. [async.Calls] implements it.
 type Selection interface {
 	Group(ctx context.Context, app, group string, wait time.Duration) (*eventspb.GroupInfo, error)
+	SetReport(ctx context.Context, app, group string, report []byte) error
+	Report(ctx context.Context, app, group string) ([]byte, error)
 	CancelAllRisk(ctx context.Context, app string, sel async.Selector) (risk string, err error)
 	CancelAll(ctx context.Context, app string, sel async.Selector) (int, error)
 	RedriveAll(ctx context.Context, app string, sel async.Selector) (int, error)
@@ -26,6 +31,8 @@ func (s *Handler) selectionRoutes() []rest.Route {
 	return []rest.Route{
 		// Group counts the calls and messages of a group. With wait, it answers as soon as none of them waits or runs.
 		{Method: "GET", Path: "/v1/apps/{app}/groups/{group}", Action: auth.Invoke, Handle: s.getGroup, Out: wire.Group{}, Params: "wait"},
+		// ReportMap tells the cluster how far the map is whose calls form a group. The group's counts show the last report for a day.
+		{Method: "PUT", Path: "/v1/apps/{app}/groups/{group}/map", Action: auth.Invoke, Handle: rest.WithBody(s.reportMap), In: wire.MapReport{}},
 		// CancelInvocations cancels the waiting and running calls that a selector matches, however many they are. The selector must not be empty.
 		{
 			Method: "POST", Path: "/v1/apps/{app}/invocations/cancel", Action: auth.Invoke, Handle: rest.WithBody(s.cancelInvocations),
@@ -59,7 +66,40 @@ func (s *Handler) getGroup(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	return c.Reply(http.StatusOK, submission.Group(group, info))
+	out := submission.Group(group, info)
+	report, err := s.Async.Report(c.R.Context(), app, group)
+	if err == nil && report != nil {
+		err = json.Unmarshal(report, &out.Map)
+	}
+	if err != nil {
+		return err
+	}
+	return c.Reply(http.StatusOK, out)
+}
+
+// maxReport limits a map's report, in bytes.
+const maxReport = 8 << 10
+
+// reportMap serves PUT …/groups/{group}/map.
+func (s *Handler) reportMap(c *rest.Request, in wire.MapReport) error {
+	group := c.R.PathValue("group")
+	in.Updated = s.Clock.Now().UTC()
+	report, err := json.Marshal(in)
+	if err := errors.Join(err, wire.CheckGroup(group)); err != nil {
+		return rest.BadRequest(err.Error())
+	}
+	switch {
+	case !slices.Contains([]string{wire.MapRunning, wire.MapFinished, wire.MapStopped}, in.Status):
+		return rest.BadRequest("status must be running, finished or stopped")
+	case min(in.Total, in.Succeeded, in.Failed) < 0:
+		return rest.BadRequest("a count must not be negative")
+	case len(report) > maxReport:
+		return rest.BadRequest(fmt.Sprintf("the report has %d bytes; the limit is %d", len(report), maxReport))
+	}
+	if err := s.Async.SetReport(c.R.Context(), string(rest.AppOf(c.R)), group, report); err != nil {
+		return err
+	}
+	return c.NoContent()
 }
 
 // cancelInvocations serves POST …/invocations/cancel.

@@ -34,7 +34,15 @@ type Group struct {
 	Cancelled uint64 `json:"cancelled"`
 	// Total is the sum of the other five.
 	Total uint64 `json:"total"`
+	// Map is set if the group is a map's. It also counts the inputs that have no call yet.
+	Map *MapReport `json:"map,omitempty"`
 }
 
-// Done reports whether none of the group's calls waits or runs.
-func (g *Group) Done() bool { return g.Waiting+g.Running == 0 }
+// mapSilence is how long after its last report a running map counts as gone.
+const mapSilence = 2 * time.Minute
+
+// Done reports whether none of the group's calls waits or runs, and no map is about to make more.
+func (g *Group) Done() bool {
+	mapping := g.Map != nil && g.Map.Status == MapRunning && time.Since(g.Map.Updated) < mapSilence
+	return g.Waiting+g.Running == 0 && !mapping
+}
