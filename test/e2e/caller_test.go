@@ -74,8 +74,8 @@ echo '{"errorType": "Zero", "errorMessage": "nothing to double", "final": true}'
 	if _, err := double.Wait(ctx, tomorrow.ID); !errors.Is(err, caller.ErrCancelled) {
 		t.Errorf("got %v", err)
 	}
-	if _, err := double.Submit(ctx, 1, caller.WithDelay(8*24*time.Hour)); err == nil {
-		t.Error("a delay of eight days was accepted")
+	if _, err := double.Submit(ctx, 1, caller.WithDelay(367*24*time.Hour)); err == nil {
+		t.Error("a delay of over a year was accepted")
 	}
 }
 
@@ -289,4 +289,93 @@ func offerOrders(service string, report func(shopCall)) (stop func()) {
 		stopped.Store(true)
 		sending.Wait()
 	}
+}
+
+func TestCallerReachesGroupsAndData(t *testing.T) {
+	t.Parallel()
+	c, o := execCluster(t, 1)
+	o.deployLine("echo", `n=$(cat); [ "$n" != '"fail"' ] || exit 65; printf %s "$n"`)
+	for _, kind := range []string{"queue", "table", "bucket"} {
+		o.do("%s create data", kind)
+	}
+	ctx, cl := t.Context(), c.caller()
+	equal := func(got, want any) {
+		t.Helper()
+		if fmt.Sprint(got) != fmt.Sprint(want) {
+			t.Errorf("got %v, want %v", got, want)
+		}
+	}
+
+	const name = "Müller & Söhne/1"
+	echo, group := caller.NewFunction[string, string](cl, "echo"), cl.Group(name)
+	calls := []caller.Submission[string]{
+		{Input: "a", Options: []caller.Option{caller.WithDedup("a"), caller.WithOrderKey("k"), caller.WithPriority(caller.High)}},
+		{Input: "again", Options: []caller.Option{caller.WithDedup("a")}},
+		{Input: strings.Repeat("large", 10_000)},
+		{Input: "fail"},
+	}
+	for range 300 { // more than a request takes
+		calls = append(calls, caller.Submission[string]{Options: []caller.Option{caller.WithDelay(300 * 24 * time.Hour), caller.WithGroup("later")}})
+	}
+	receipts, err := echo.SubmitAll(ctx, calls, caller.WithGroup(name))
+	check(t, err)
+	equal(receipts[1], caller.Receipt{ID: receipts[0].ID, Duplicate: true})
+	counts, err := group.Wait(ctx)
+	check(t, err)
+	equal([]any{counts.Succeeded, counts.Failed, counts.Total}, "[2 1 3]")
+	first, err := echo.Status(ctx, receipts[0].ID)
+	check(t, err)
+	equal([]string{first.Group, first.Priority, first.OrderKey}, []string{name, "high", "k"})
+	var failed []string
+	for call, err := range cl.Select(caller.Selector{Group: name, Status: "failed"}).List(ctx) {
+		check(t, err)
+		failed = append(failed, call.ID)
+	}
+	equal(failed, []string{receipts[3].ID})
+	equal(fmt.Sprint(group.Redrive(ctx)), "1 <nil>")
+	equal(fmt.Sprint(cl.Group("later").Cancel(ctx)), "300 <nil>")
+	_, err = cl.Group("").Redrive(ctx)
+	equal(errors.Is(err, caller.ErrInvalid), true)
+
+	inputs := folder(t, "in.jsonl", "1\n\"fail\"\n3\n")
+	o.expect(false, "", "map echo %s/in.jsonl --resume nightly --priority low", inputs)
+	counts, err = cl.Group("map:nightly").Wait(ctx)
+	check(t, err)
+	equal([]any{counts.Succeeded, counts.Failed, counts.Map.Status, counts.Map.Total, counts.Map.Failed}, "[2 1 finished 3 1]")
+	o.expect(true, "last failure", "invocation count --group map:nightly")
+
+	queue := caller.NewQueue[string](cl, "data")
+	for _, text := range []string{"draft", "final"} {
+		_, err := queue.Send(ctx, text, caller.WithGroup("acme"), caller.WithDedup("doc"), caller.WithReplace())
+		check(t, err)
+	}
+	if waiting := o.expect(true, `group="acme"`, "queue peek data"); strings.Contains(waiting, "draft") {
+		t.Errorf("the queue has:\n%s", waiting)
+	}
+
+	table := caller.NewTable[[]int](cl, "data")
+	revision, err := table.Put(ctx, "a/1", []int{1}, caller.IfRevision(0))
+	check(t, err)
+	_, err = table.Put(ctx, "a/1", nil, caller.IfRevision(0))
+	equal(errors.Is(err, caller.ErrConflict), true)
+	var items []caller.Item[[]int]
+	for item, err := range table.List(ctx, "a/") {
+		check(t, err)
+		items = append(items, item)
+	}
+	equal(items, []caller.Item[[]int]{{Key: "a/1", Value: []int{1}, Revision: revision}})
+	check(t, table.Delete(ctx, "a/1"))
+	_, err = table.Get(ctx, "a/1")
+	equal(errors.Is(err, caller.ErrNotFound), true)
+
+	bucket := caller.NewBucket(cl, "data")
+	check(t, bucket.Put(ctx, "in/a b.txt", "text/plain", strings.NewReader("text")))
+	var text strings.Builder
+	for object, err := range bucket.List(ctx, "in/") {
+		check(t, err)
+		check(t, bucket.Get(ctx, object.Key, &text))
+	}
+	equal(text.String(), "text")
+	check(t, bucket.Delete(ctx, "in/a b.txt"))
+	equal(errors.Is(bucket.Get(ctx, "in/a b.txt", &text), caller.ErrNotFound), true)
 }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"os"
 	"strings"
 	"time"
 
@@ -21,28 +22,34 @@ const (
 	silenceLimit = 10 * time.Second
 )
 
-// Config says how to reach a cluster. Only Addresses and Token are required.
-type Config struct {
-	// Addresses are those of one or more nodes, as "host:port" or as URLs.
-	Addresses []string
-	// Token needs the scope invoke. It also identifies the cluster's certificates.
-	Token string
-	// MaxConns limits the connections to each node, and so the calls in flight there. Others wait. The default is 1,024.
-	MaxConns int
-}
-
 // Client holds the connections to a cluster. Create one, and share it.
-type Client struct{ api *client.Client }
+type Client struct {
+	api *client.Client
+	app string
+}
 
 // New returns a client. It opens no connection until it is used.
 func New(cfg Config) (*Client, error) {
-	api, err := client.New(client.Config{
-		Addresses: cfg.Addresses, Token: cfg.Token, MaxConns: cmp.Or(cfg.MaxConns, defaultMaxConns), ResponseTimeout: silenceLimit,
-	})
+	resolved, err := cfg.resolve()
+	if err != nil {
+		return nil, fmt.Errorf("configure the client: %w", err)
+	}
+	api, err := client.New(resolved)
 	if err != nil {
 		return nil, err
 	}
-	return &Client{api}, nil
+	return &Client{api, cmp.Or(cfg.App, os.Getenv("COVEY_APP"), "default")}, nil
+}
+
+// InApp returns a client for another app, which shares c's connections.
+func (c *Client) InApp(app string) *Client { return &Client{c.api, app} }
+
+// split parses [APP/]NAME.
+func (c *Client) split(name string) (app, rest string) {
+	if app, rest, ok := strings.Cut(name, "/"); ok {
+		return app, rest
+	}
+	return c.app, name
 }
 
 // Discover learns the cluster's other nodes, which the client uses while all configured ones fail.
@@ -65,9 +72,7 @@ type remote struct {
 
 func newRemote(c *Client, name string) *remote {
 	r := &remote{api: c.api}
-	if app, rest, ok := strings.Cut(name, "/"); ok {
-		r.app, name = app, rest
-	}
+	r.app, name = c.split(name)
 	r.function, r.qualifier, _ = strings.Cut(name, ":")
 	return r
 }
@@ -89,11 +94,15 @@ func (r *remote) invoke(ctx context.Context, input []byte, o options) ([]byte, e
 }
 
 func (r *remote) submit(ctx context.Context, input []byte, o options) (Receipt, error) {
-	accepted, err := r.api.Submit(ctx, r.call(input, o), client.AsyncOptions{Key: o.dedup, Delay: o.delay})
+	accepted, err := r.api.Submit(ctx, r.call(input, o), o.async)
 	if accepted.Execution != "" {
 		return Receipt{Execution: accepted.Execution}, nil
 	}
 	return Receipt{ID: accepted.ID, Duplicate: accepted.Duplicate, Status: accepted.Status}, translate(err)
+}
+
+func (r *remote) status(ctx context.Context, id string) (*CallStatus, error) {
+	return r.api.Invocation(ctx, r.app, id)
 }
 
 func (r *remote) wait(ctx context.Context, id string) ([]byte, error) {

@@ -2,6 +2,7 @@ package caller
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/covey-dev/covey/node/client"
 )
@@ -13,7 +14,7 @@ var (
 	ErrUnknownOutcome = errors.New("no answer")
 	// ErrFailed means that a submitted call has failed for good. If its function returned an error, that is an [*Error] too.
 	ErrFailed = errors.New("the call has failed")
-	// ErrCancelled means that a submitted call has been cancelled.
+	// ErrCancelled means that a submitted call has been cancelled or replaced.
 	ErrCancelled = errors.New("the call was cancelled")
 	// ErrTimeout means that the function has reached its own timeout during Invoke.
 	ErrTimeout = client.ErrTimeout
@@ -21,13 +22,21 @@ var (
 	ErrBusy = client.ErrBusy
 	// ErrUnavailable means that no node could serve the request. Try again later.
 	ErrUnavailable = client.ErrUnavailable
-	// ErrNotFound means that there is no such function or call. Covey keeps a result for a day.
+	// ErrNotFound means that there is no such function, call, source, item or object. Covey keeps a result for a day.
 	ErrNotFound = client.ErrNotFound
+	// ErrInvalid means that the cluster refuses the request as it is, such as for an option beyond its limit.
+	ErrInvalid = client.ErrInvalid
+	// ErrConflict means that an item's revision does not match [IfRevision].
+	ErrConflict = client.ErrConflict
 	// ErrDenied means that the token is invalid, or does not allow the request.
 	ErrDenied = client.ErrDenied
 )
 
-var errNoID = errors.New("the ID is empty; a durable function has an execution instead, see `covey execution`")
+var (
+	errNoID  = errors.New("the ID is empty; a durable function has an execution instead, see `covey execution`")
+	errNoKey = fmt.Errorf("%w: the key is empty", ErrInvalid)
+	errDelay = fmt.Errorf("%w: only a queue delays its messages", ErrInvalid)
+)
 
 // Error is an error that a function has returned. Type is what it passed to covey.Errorf, or such as "HTTP404" for an error status.
 type Error struct{ Type, Message string }

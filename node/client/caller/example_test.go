@@ -59,3 +59,20 @@ func ExampleFunction_Cancel() {
 	fmt.Println(errors.Is(err, caller.ErrCancelled))
 	// Output: true
 }
+
+func ExampleSubmitted() {
+	ctx, index := context.Background(), caller.Fake(greet)
+	for _, name := range []string{"draft", "final"} {
+		_, _ = index.Submit(ctx, name, caller.WithGroup("acme"), caller.WithDelay(time.Minute), caller.WithDedup("doc"), caller.WithReplace())
+	}
+	for _, call := range caller.Submitted(index) {
+		status, _ := index.Status(ctx, call.ID)
+		fmt.Println(call.Input, call.Group, call.Delay, status.Status)
+	}
+	_, err := index.Submit(ctx, "x", caller.WithReplace())
+	fmt.Println(err)
+	// Output:
+	// draft acme 1m0s cancelled
+	// final acme 1m0s waiting
+	// submit fake: invalid request: replace needs an idempotency key, which says what to replace
+}

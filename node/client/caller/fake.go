@@ -8,13 +8,15 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"time"
 
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
 // Fake returns a function for tests, which runs handler instead of calling a cluster. Submit runs it before it returns, without
 // retries. A delayed call runs only in Wait, and then at once. To test failures, return an [*Error] or one of this
-// package's errors. Any other, except for a context's, becomes an *Error of the type "Error".
+// package's errors. Any other, except for a context's, becomes an *Error of the type "Error". It refuses the options that a cluster would, and
+// [Submitted] shows the others.
 func Fake[In, Out any](handler func(context.Context, In) (Out, error)) *Function[In, Out] {
 	run := func(ctx context.Context, input []byte) ([]byte, error) {
 		in, err := decode[In](input, nil)
@@ -34,16 +36,45 @@ func Fake[In, Out any](handler func(context.Context, In) (Out, error)) *Function
 	return &Function[In, Out]{"fake", &fake{run: run, calls: map[string]*fakeCall{}, dedups: map[string]string{}}}
 }
 
+// FakeCall is a call that was submitted to a [Fake].
+type FakeCall[In any] struct {
+	ID    string
+	Input In
+	// Key is that of [WithKey], and Dedup that of [WithDedup].
+	Key, OrderKey, Dedup, Group string
+	Priority                    Priority
+	Delay                       time.Duration
+	Replace                     bool
+}
+
+// Submitted returns the calls that were submitted to a [Fake], in order and without the duplicates. It panics for another function.
+func Submitted[In, Out any](f *Function[In, Out]) (all []FakeCall[In]) {
+	backend := f.backend.(*fake)
+	backend.mu.Lock()
+	defer backend.mu.Unlock()
+	for n := range len(backend.calls) {
+		id := strconv.Itoa(n + 1)
+		call := backend.calls[id]
+		o := call.async
+		input, _ := decode[In](call.input, nil) // it was encoded from an In
+		all = append(all, FakeCall[In]{
+			ID: id, Input: input, Key: call.key, OrderKey: o.OrderKey, Dedup: o.Key, Group: o.Group, Priority: Priority(o.Priority), Delay: o.Delay, Replace: o.Replace,
+		})
+	}
+	return all
+}
+
 type fake struct {
 	run func(context.Context, []byte) ([]byte, error)
 
 	mu     sync.Mutex
 	calls  map[string]*fakeCall // guarded by mu; by ID
-	dedups map[string]string    // guarded by mu; the IDs of the first calls
+	dedups map[string]string    // guarded by mu; the ID of the last call that was stored with each
 }
 
 type fakeCall struct {
-	status string // guarded by fake.mu
+	encoded
+	status, replacedBy string // guarded by fake.mu
 	// result runs the handler at most once, and not after a cancellation.
 	result func() ([]byte, error)
 }
@@ -53,7 +84,7 @@ func (f *fake) invoke(ctx context.Context, input []byte, _ options) ([]byte, err
 }
 
 func (f *fake) submit(ctx context.Context, input []byte, o options) (Receipt, error) {
-	call := &fakeCall{status: wire.InvocationWaiting}
+	call := &fakeCall{encoded: encoded{input, o}, status: wire.InvocationWaiting}
 	call.result = sync.OnceValues(func() ([]byte, error) {
 		if !f.advance(call, wire.InvocationWaiting, wire.InvocationRunning) {
 			return nil, ErrCancelled
@@ -66,23 +97,49 @@ func (f *fake) submit(ctx context.Context, input []byte, o options) (Receipt, er
 		f.advance(call, wire.InvocationRunning, wire.InvocationSucceeded)
 		return output, nil
 	})
-	receipt := f.store(call, o.dedup)
-	if !receipt.Duplicate && o.delay == 0 {
+	receipt := f.store(call)
+	if !receipt.Duplicate && o.async.Delay == 0 {
 		_, _ = call.result() // Wait returns it
 	}
 	return receipt, nil
 }
 
-func (f *fake) store(call *fakeCall, dedup string) Receipt {
+func (f *fake) submitAll(ctx context.Context, calls []encoded, receipts []Receipt) (refused []error, err error) {
+	for i := 0; i < len(calls) && err == nil; i++ {
+		receipts[i], err = f.submit(ctx, calls[i].input, calls[i].options)
+	}
+	return nil, err
+}
+
+func (f *fake) store(call *fakeCall) Receipt {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if id, seen := f.dedups[dedup]; seen && dedup != "" {
-		return Receipt{ID: id, Duplicate: true, Status: f.calls[id].status}
+	id, dedup := strconv.Itoa(len(f.calls)+1), call.async.Key
+	switch earlier := f.calls[f.dedups[dedup]]; {
+	case earlier == nil || dedup == "":
+	case !call.async.Replace:
+		return Receipt{ID: f.dedups[dedup], Duplicate: true, Status: earlier.status}
+	case earlier.status == wire.InvocationWaiting:
+		earlier.status = wire.InvocationCancelled
+		earlier.replacedBy = id
 	}
-	id := strconv.Itoa(len(f.calls) + 1)
 	f.calls[id] = call
 	f.dedups[dedup] = id
 	return Receipt{ID: id}
+}
+
+func (f *fake) status(_ context.Context, id string) (*CallStatus, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	call := f.calls[id]
+	if call == nil {
+		return nil, ErrNotFound
+	}
+	status := &CallStatus{ID: id, Status: call.status, ReplacedBy: call.replacedBy, Group: call.async.Group, OrderKey: call.async.OrderKey}
+	if call.async.Priority != wire.PriorityNormal {
+		status.Priority = call.async.Priority
+	}
+	return status, nil
 }
 
 func (f *fake) wait(_ context.Context, id string) ([]byte, error) {

@@ -4,7 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"time"
+
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
 )
 
 // Function calls one function, whose input is an In and whose output is an Out.
@@ -17,6 +19,9 @@ type Function[In, Out any] struct {
 type backend interface {
 	invoke(ctx context.Context, input []byte, o options) ([]byte, error)
 	submit(ctx context.Context, input []byte, o options) (Receipt, error)
+	// submitAll sets the receipts of the calls that it stores. refused is nil, or has the reason for refusing each.
+	submitAll(ctx context.Context, calls []encoded, receipts []Receipt) (refused []error, err error)
+	status(ctx context.Context, id string) (*CallStatus, error)
 	wait(ctx context.Context, id string) ([]byte, error)
 	cancel(ctx context.Context, id string) error
 }
@@ -26,7 +31,7 @@ type Receipt struct {
 	// ID names the call for Wait and Cancel, also in another process.
 	ID string
 	// Duplicate means that an earlier call had the same [WithDedup], so this one will not run. ID is then that
-	// call's, and Status is "waiting", "running", "succeeded", "failed" or "cancelled", or "" if that could not be read.
+	// call's, and Status is "waiting", "running", "succeeded", "failed" or "cancelled", or "" if that was not read.
 	Duplicate bool
 	Status    string
 	// Execution is set instead if the function is durable, and names its execution. Calls with the same WithDedup share that.
@@ -34,22 +39,8 @@ type Receipt struct {
 	Execution string
 }
 
-// Option changes a call.
-type Option func(*options)
-
-type options struct {
-	key, dedup string
-	delay      time.Duration
-}
-
-// WithDelay postpones a submitted call by d, which may be up to seven days.
-func WithDelay(d time.Duration) Option { return func(o *options) { o.delay = max(d, 0) } }
-
-// WithDedup drops any further submission with the same id for ten minutes.
-func WithDedup(id string) Option { return func(o *options) { o.dedup = id } }
-
-// WithKey sends calls with the same key to the same version of a canary and, if the function has affinity, to the same node.
-func WithKey(key string) Option { return func(o *options) { o.key = key } }
+// CallStatus is the present state of a submitted call. Its Progress is the JSON that the handler has reported last.
+type CallStatus = wire.Invocation
 
 // NewFunction returns a function of c's cluster. name is [APP/]NAME[:VERSION], as in "shop/charge:beta".
 func NewFunction[In, Out any](c *Client, name string) *Function[In, Out] {
@@ -63,8 +54,8 @@ func (f *Function[In, Out]) Invoke(ctx context.Context, in In, opts ...Option) (
 	if err != nil {
 		return out, f.wrap("invoke", err)
 	}
-	if o.delay > 0 || o.dedup != "" {
-		return out, fmt.Errorf("invoke %s: WithDelay and WithDedup apply only to Submit", f.name)
+	if o.async != (client.AsyncOptions{}) {
+		return out, f.wrap("invoke", fmt.Errorf("%w: all options but WithKey apply only to Submit", ErrInvalid))
 	}
 	out, err = decode[Out](f.backend.invoke(ctx, input, o))
 	return out, f.wrap("invoke", err)
@@ -78,6 +69,15 @@ func (f *Function[In, Out]) Submit(ctx context.Context, in In, opts ...Option) (
 	}
 	receipt, err := f.backend.submit(ctx, input, o)
 	return receipt, f.wrap("submit", err)
+}
+
+// Status returns the present state of a submitted call, with its progress.
+func (f *Function[In, Out]) Status(ctx context.Context, id string) (*CallStatus, error) {
+	if id == "" {
+		return nil, f.wrap("look up", errNoID)
+	}
+	status, err := f.backend.status(ctx, id)
+	return status, f.wrap("look up", err)
 }
 
 // Wait returns the output of a submitted call once that has finished, or [ErrFailed] or [ErrCancelled].
@@ -98,21 +98,21 @@ func (f *Function[In, Out]) Cancel(ctx context.Context, id string) error {
 	return f.wrap("cancel", f.backend.cancel(ctx, id))
 }
 
-func (f *Function[In, Out]) wrap(action string, err error) error {
+func (f *Function[In, Out]) wrap(action string, err error) error { return wrap(action, f.name, err) }
+
+func wrap(action, name string, err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("%s %s: %w", action, f.name, err)
+	return fmt.Errorf("%s %s: %w", action, name, err)
 }
 
 func encode(in any, opts []Option) (input []byte, o options, err error) {
-	for _, opt := range opts {
-		opt(&o)
-	}
+	o = optionsOf(opts)
 	if input, err = json.Marshal(in); err != nil {
 		return nil, o, fmt.Errorf("encode input: %w", err)
 	}
-	return input, o, nil
+	return input, o, o.async.Validate()
 }
 
 // decode turns an empty output into the zero value.

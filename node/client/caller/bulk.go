@@ -1,0 +1,109 @@
+package caller
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// Submission is one of the calls of [Function.SubmitAll].
+type Submission[In any] struct {
+	Input   In
+	Options []Option
+}
+
+// encoded is a call whose options are valid.
+type encoded struct {
+	input []byte
+	options
+}
+
+// size returns about what the call takes in a request's transaction.
+func (e *encoded) size() int {
+	const fields = 512
+	return fields + len(e.input) + len(e.key) + len(e.async.Key) + len(e.async.OrderKey) + len(e.async.Group)
+}
+
+// SubmitAll is like Submit for many calls, which it stores in their order and with few requests. opts apply to all calls,
+// and those of a call override them. If an input or an option is invalid, it stores nothing. A durable function refuses it.
+//
+// It returns a receipt for each call. One without an ID belongs to a call that the cluster has refused, or has not
+// confirmed, and the error says why. A refused call does not stop the others.
+func (f *Function[In, Out]) SubmitAll(ctx context.Context, calls []Submission[In], opts ...Option) ([]Receipt, error) {
+	receipts := make([]Receipt, len(calls))
+	all := make([]encoded, len(calls))
+	for i, call := range calls {
+		input, err := json.Marshal(call.Input)
+		all[i] = encoded{input, optionsOf(opts, call.Options)}
+		if err = errors.Join(err, all[i].async.Validate()); err != nil {
+			return receipts, f.wrap("submit", fmt.Errorf("call %d: %w", i, err))
+		}
+	}
+	var errs []error
+	for first := 0; first < len(all); {
+		end := first + nextRequest(all[first:])
+		refused, err := f.backend.submitAll(ctx, all[first:end], receipts[first:end])
+		for i, why := range refused {
+			if why != nil {
+				errs = append(errs, fmt.Errorf("call %d: %w", first+i, why))
+			}
+		}
+		if err != nil {
+			errs = append(errs, fmt.Errorf("calls %d to %d: %w", first, len(all)-1, err))
+			break
+		}
+		first = end
+	}
+	return receipts, f.wrap("submit", errors.Join(errs...))
+}
+
+// nextRequest returns how many of the first calls share a request. A large one is alone.
+func nextRequest(calls []encoded) int {
+	bytes := 0
+	for n := range calls {
+		bytes += calls[n].size()
+		if n == wire.MaxSubmissions || bytes > wire.MaxSubmittedBytes || len(calls[n].input) > wire.MaxSubmittedBody {
+			return max(n, 1)
+		}
+	}
+	return len(calls)
+}
+
+func (r *remote) submitAll(ctx context.Context, calls []encoded, receipts []Receipt) (refused []error, err error) {
+	if len(calls[0].input) > wire.MaxSubmittedBody {
+		receipts[0], err = r.submit(ctx, calls[0].input, calls[0].options)
+		if errors.Is(err, ErrInvalid) {
+			return []error{err}, nil
+		}
+		return nil, err
+	}
+	in := wire.Submissions{Key: ulid.Make().String(), Qualifier: r.qualifier}
+	places := make(map[string]int, len(calls))
+	for i, call := range calls {
+		id := ulid.Make().String()
+		places[id] = i
+		in.Calls = append(in.Calls, wire.Submission{ID: id, Body: call.input, RoutingKey: call.key, CallOptions: call.async.CallOptions()})
+	}
+	out, err := r.api.SubmitInvocations(ctx, r.app, r.function, in)
+	if err != nil {
+		return nil, translate(err)
+	}
+	for id, i := range places {
+		receipts[i].ID = id
+	}
+	for _, d := range out.Duplicates {
+		receipts[places[d.ID]] = Receipt{ID: d.Original, Duplicate: true}
+	}
+	refused = make([]error, len(calls))
+	for _, call := range out.Refused {
+		receipts[places[call.ID]] = Receipt{}
+		refused[places[call.ID]] = fmt.Errorf("%w: %s", client.ErrInvalid, call.Reason)
+	}
+	return refused, nil
+}

@@ -1,0 +1,65 @@
+package caller
+
+import (
+	"time"
+
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// Priority says which waiting calls or messages of a queue go first.
+type Priority string
+
+// The priorities.
+const (
+	High   Priority = wire.PriorityHigh
+	Normal Priority = wire.PriorityNormal
+	Low    Priority = wire.PriorityLow
+)
+
+// Option changes a call or a message. Only [WithKey] applies to Invoke.
+type Option func(*options)
+
+type options struct {
+	key   string
+	async client.AsyncOptions
+	// hasDelay tells a delay of 0 from a queue's default.
+	hasDelay bool
+}
+
+func optionsOf(lists ...[]Option) (o options) {
+	for _, list := range lists {
+		for _, opt := range list {
+			opt(&o)
+		}
+	}
+	return o
+}
+
+// WithDelay postpones a submitted call or a message by d, which may be up to 366 days, or seven for a version by its number.
+func WithDelay(d time.Duration) Option {
+	return func(o *options) {
+		o.async.Delay = max(d, 0)
+		o.hasDelay = true
+	}
+}
+
+// WithDedup drops any further submission with the same id for ten minutes.
+func WithDedup(id string) Option { return func(o *options) { o.async.Key = id } }
+
+// WithReplace makes a submission take the place of the waiting one with the same [WithDedup]. If none waits, it is
+// added. Together with [WithDelay], that is a debounce.
+func WithReplace() Option { return func(o *options) { o.async.Replace = true } }
+
+// WithKey sends calls with the same key to the same version of a canary and, if the function has affinity, to the same node.
+// It does not order them; see [WithOrderKey].
+func WithKey(key string) Option { return func(o *options) { o.key = key } }
+
+// WithOrderKey makes the submitted calls or messages with the same key run one at a time, in order.
+func WithOrderKey(key string) Option { return func(o *options) { o.async.OrderKey = key } }
+
+// WithGroup says whose work a submitted call or a message is, such as a customer's. The groups of a queue take turns.
+func WithGroup(name string) Option { return func(o *options) { o.async.Group = name } }
+
+// WithPriority lets a submitted call or a message go before, or after, the others that wait.
+func WithPriority(p Priority) Option { return func(o *options) { o.async.Priority = string(p) } }
