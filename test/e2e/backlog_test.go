@@ -177,7 +177,7 @@ func main() {
 			call, err := cl.WatchInvocation(t.Context(), "default", id, func(in *wire.Invocation) bool { return in.Next.IsZero() })
 			check(t, err)
 			delayed := time.Until(call.Next) > time.Hour
-			if call.Attempts != 1 || !strings.HasSuffix(call.Reason, want) || delayed != (body == "false") || call.Final == delayed {
+			if (call.Attempts == 0) != delayed || call.Attempts > 1 || !strings.HasSuffix(call.Reason, want) || delayed != (body == "false") || call.Final == delayed {
 				t.Errorf("%s of %s: %+v", function, body, call)
 			}
 		}

@@ -211,7 +211,10 @@ func TestExecutionThatMakesNoProgressIsReportedAndCanBeStopped(t *testing.T) {
 	s.await("execution show order stuck", `invocation \w+ +failed.*\n.*execution +paused .* lunch`)
 	s.want(ExitOK, "execution resume order stuck", "running")
 	s.want(ExitConflict, "execution delete order stuck --yes", "stop it first")
-	s.want(ExitOK, "execution stop order stuck", "stopped")
+	starter := s
+	starter.token = s.want(ExitOK, "token create --scope invoke --ttl 2d", `^\S+`)[0]
+	starter.want(ExitDenied, "execution pause order stuck", "")
+	starter.want(ExitOK, "execution stop order stuck", "stopped")
 	s.want(ExitOK, "execution delete order stuck --yes", "")
 	s.want(ExitNotFound, "execution show order stuck", "has no execution stuck")
 	s.await("cluster audit", `stop .*execution/order/stuck`)
