@@ -62,6 +62,7 @@ nav:
           - tutorial-gallery.md
           - Apps and releases: guides/apps.md
           - Events and triggers: guides/events.md
+          - Background calls: guides/calls.md
           - Tables: guides/tables.md
           - Buckets: guides/buckets.md
           - Domains: guides/domains.md
