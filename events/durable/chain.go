@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/durable/durablepb"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/arn"
@@ -63,6 +64,17 @@ func (e *Engine) resolver(ctx context.Context, q *Checkpoint) (resolver, error) 
 		t.Version = uint64(v.Key.Number)
 		return t, nil
 	}, err
+}
+
+// placeCall returns the queue and the group of a chained call.
+func (e *Engine) placeCall(h *durablepb.Execution, to *durablepb.Target) (queue, group string) {
+	group = e.groupOf(h)
+	callee := versionKey(to.App, to.Function, 0).FunctionKey()
+	// The group keeps the builds out of the cluster that know no queue for a callee.
+	if group != "" && to.Execution == "" && e.cfg.Retry(callee) != nil {
+		return events.ChainTo(h.App, h.Function, to.App+"/"+to.Function), group
+	}
+	return RefOf(h).name(events.KindChain), group
 }
 
 // repeat makes a call that a repair has reopened return to the execution that it started before.

@@ -131,7 +131,7 @@ func (e *Engine) commit(ctx context.Context, limit *timeLimit, c *change, condit
 		return 0, err
 	}
 	c.head.Changes = append([]uint32{rand.Uint32()}, c.head.Changes[:min(len(c.head.Changes), changesKept-1)]...)
-	txn, err := c.txn(blob, e.groupOf(c.head))
+	txn, err := c.txn(blob, e.placeCall)
 	if err != nil {
 		return 0, fmt.Errorf("encode execution %s: %w", c.head.Name, err)
 	}
@@ -167,8 +167,8 @@ func (e *Engine) checkSeal(h *durablepb.Execution, conditions []*eventspb.Condit
 	return nil
 }
 
-// txn returns the transaction of a change, and adds its size to the head. blob is the result of spill, and group that of its calls.
-func (c *change) txn(blob *eventspb.Put, group string) (*eventspb.Txn, error) {
+// txn returns the transaction of a change, and adds its size to the head. blob is the result of spill, and place is [Engine.placeCall].
+func (c *change) txn(blob *eventspb.Put, place func(*durablepb.Execution, *durablepb.Target) (queue, group string)) (*eventspb.Txn, error) {
 	ref := RefOf(c.head)
 	h := c.head
 	b := &builder{Txn: &eventspb.Txn{}, keyspace: ref.keyspace(), now: c.now}
@@ -182,6 +182,7 @@ func (c *change) txn(blob *eventspb.Put, group string) (*eventspb.Txn, error) {
 	}
 	for _, entry := range c.entries {
 		if op := entry.Operation; op.GetTarget().GetVersion() != 0 && op.Status == Started && op.Held == "" {
+			queue, group := place(h, op.Target)
 			// With the key, a call that a repair repeats waits for its earlier run, and is dropped if that has an outcome.
 			m := &eventspb.Message{
 				Body: b.encode(&durablepb.Operation{Id: op.Id}), Key: h.Id + "/" + op.Id, Group: group, Priority: events.ParsePriority(h.Priority),
@@ -189,7 +190,7 @@ func (c *change) txn(blob *eventspb.Put, group string) (*eventspb.Txn, error) {
 			if to := op.Target; to.Execution == "" { // any node can start an execution
 				m.Attributes = map[string]string{events.AttrRuns: versionKey(to.App, to.Function, to.Version).String()}
 			}
-			b.append(ref, events.KindChain, m)
+			b.append(ref, events.KindChain, m).Queue = queue
 		} else if op.GetHeartbeatMs() != 0 {
 			b.Deletes = append(b.Deletes, &eventspb.Delete{Keyspace: b.keyspace, Key: ref.heartbeats() + op.Id})
 		}
@@ -243,10 +244,12 @@ func (b *builder) put(key string, value []byte) *eventspb.Put {
 }
 
 // append sends an execution a message. Like a timer's, it has the key of the head as its ID.
-func (b *builder) append(to Ref, kind events.Kind, m *eventspb.Message) {
+func (b *builder) append(to Ref, kind events.Kind, m *eventspb.Message) *eventspb.Append {
 	m.Id = headPrefix + to.ID
 	m.TimeUnixMs = b.now
-	b.Appends = append(b.Appends, &eventspb.Append{Queue: to.name(kind), Message: events.Encode(m)})
+	a := &eventspb.Append{Queue: to.name(kind), Message: events.Encode(m)}
+	b.Appends = append(b.Appends, a)
+	return a
 }
 
 // recipient returns the ID of the execution that a message is for.

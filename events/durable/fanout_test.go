@@ -8,6 +8,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/feature"
 	"github.com/covey-dev/covey/plugins"
 )
@@ -120,6 +121,40 @@ func TestRepairReopensAMapOnlyIfItsFailureEndedTheExecution(t *testing.T) {
 	}
 }
 
+// knows sets the features of the node's build.
+func (f *fixture) knows(features []string) {
+	member := f.cluster.View().Member("solo").WithFeatures(features)
+	f.cluster.Do(&clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: member}}})
+}
+
+func TestChainedCallsKeepTheGroupLimitOfTheirCalleesTrigger(t *testing.T) {
+	simulate(t, func(f *fixture) {
+		f.knows(feature.Known())
+		f.retry.Store(new(dispatch.DefaultRetry()))
+		f.cluster.Deploy("shop", "free", nil)
+		f.cluster.Trigger(trigger.WithDefaults(&clusterpb.Trigger{
+			App: "shop", Name: "calls", Function: "plain", From: &clusterpb.Trigger_Async{Async: new(clusterpb.AsyncCalls)}, PerGroup: &clusterpb.GroupLimits{MaxConcurrency: 1},
+		}))
+		in := f.begin("a")
+		in.checkpoint(chained("1", "plain"), chained("2", "plain"))
+		first := f.next(0)
+		f.quiet(5 * time.Second)
+		in.checkpoint(chained("3", "free"))
+		f.equal(f.next(0).call.Function, "free")
+		f.begin("b").checkpoint(chained("1", "plain")) // another group
+		f.equal(f.next(0).call.Function, "plain")
+		first.reply("1")
+		f.equal(f.next(0).call.Function, "plain")
+
+		f.cluster.Do(&clusterpb.Command{Op: &clusterpb.Command_DeleteFunction{DeleteFunction: &clusterpb.DeleteFunction{App: "shop", Name: "order"}}})
+		for range 2 { // the first stops the executions
+			f.ok(f.Reconcile(f.Context(), "shop"))
+		}
+		_, left, err := f.queues(f.Context(), "chain/")
+		f.equal([]any{len(left), err}, []any{0, nil})
+	})
+}
+
 func TestCallsOfAnExecutionCountInItsGroup(t *testing.T) {
 	both := &eventspb.GroupInfo{Succeeded: 1, Failed: 1}
 	for name, tc := range map[string]struct {
@@ -133,8 +168,7 @@ func TestCallsOfAnExecutionCountInItsGroup(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(f *fixture) {
-				member := f.cluster.View().Member("solo").WithFeatures(tc.features)
-				f.cluster.Do(&clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: member}}})
+				f.knows(tc.features)
 				call := plugins.NewCall("", "shop", "order", "", nil)
 				call.Execution, call.Detach, call.Group = "a", true, tc.given
 				_, err := f.Invoke(f.Context(), f.cluster.View().Function("shop", "order").Newest(), &call)
@@ -158,7 +192,11 @@ func TestCallsOfAnExecutionCountInItsGroup(t *testing.T) {
 }
 
 func TestProblemSaysWhatCanResumeAnExecution(t *testing.T) {
-	for step, want := range map[string]Way{`s STEP SUCCEED "Name":"charge"`: ByRedrive, "s STEP SUCCEED": ByConfirmation} {
+	for step, want := range map[string]Problem{
+		`s STEP FAIL "Name":"charge"`:    {Way: ByRedrive},
+		`s STEP SUCCEED "Name":"charge"`: {Way: ByRedrive, NeedsCode: true},
+		"s STEP SUCCEED":                 {Way: ByConfirmation, NeedsCode: true},
+	} {
 		t.Run(step, func(t *testing.T) {
 			simulate(t, func(f *fixture) {
 				in := f.begin("a")
@@ -166,7 +204,10 @@ func TestProblemSaysWhatCanResumeAnExecution(t *testing.T) {
 				in.reply(bug)
 				found, err := f.Problems(f.Context())
 				f.ok(err)
-				f.equal([]any{found[0].Way, found[0].Oldest.GetName()}, []any{want, "a"})
+				f.equal([]any{found[0].Way, found[0].NeedsCode, found[0].Oldest.GetName()}, []any{want.Way, want.NeedsCode, "a"})
+				f.cluster.Deploy("shop", "order", nil) // which is not durable
+				found, err = f.Problems(f.Context())
+				f.equal([]any{found[0].Way, err}, []any{ByAnotherVersion, nil})
 				f.quiet(110 * time.Second)
 				found, err = f.Problems(f.Context())
 				f.equal([]any{found[0].Way, err}, []any{NoWay, nil})

@@ -5,7 +5,10 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
@@ -31,6 +34,8 @@ type Problem struct {
 	// Oldest is the execution of the oldest dead letter, or nil if its retention has passed. Way says what can resume it.
 	Oldest *durablepb.Execution
 	Way    Way
+	// NeedsCode means that a resumption would repeat nothing, or that its last one was refused, so only new code can help.
+	NeedsCode bool
 	// Reason may quote the function, so it can hold control characters. Of dead letters, it is the oldest one's.
 	Reason string
 }
@@ -44,6 +49,8 @@ const (
 	ByRedrive Way = iota
 	// ByConfirmation means that only Repair moves it to new code, because that has a risk; see [Engine.RepairRisk].
 	ByConfirmation
+	// ByAnotherVersion means that it was started on a version by number, or that its call would not reach a durable version now.
+	ByAnotherVersion
 	// ByLargerHistory means that the app's limit on a history must be raised first.
 	ByLargerHistory
 	// NoWay means that it is gone, or has too many events to go on.
@@ -55,14 +62,27 @@ func (e *Engine) describeOldest(ctx context.Context, p *Problem, letter *eventsp
 	ref := p.Function
 	ref.ID = recipient(letter)
 	s, err := e.load(ctx, ref)
-	switch {
-	case err != nil:
+	if err != nil {
 		p.Way = NoWay
 		return orUnknown(err, nil)
+	}
+	blamed, err := e.culpritsOf(ctx, ref)
+	if err != nil {
+		p.Way = NoWay
+		return orUnknown(err, nil)
+	}
+	trial := &change{snapshot: snapshot{proto.CloneOf(s.head), slices.Clone(s.operations)}}
+	trial.reopen(blamed)
+	p.NeedsCode = s.head.Refusal != "" || s.head.Status == Failed && len(trial.entries) == 1 // only the execution itself
+	_, unreachable := successor(e.cfg.Control.View(), s.head, "")
+	_, notNumber := strconv.ParseUint(s.head.Qualifier, 10, 64)
+	switch {
 	case s.head.Events > maxEvents:
 		p.Way = NoWay
 	case s.head.Bytes > cmp.Or(e.limits(ref.App).GetHistoryBytes(), state.DefaultHistoryBytes):
 		p.Way = ByLargerHistory
+	case unreachable != nil, notNumber == nil && p.NeedsCode:
+		p.Way = ByAnotherVersion
 	case hasUnnamedResults(s.operations):
 		p.Way = ByConfirmation
 	}
@@ -80,7 +100,7 @@ func (e *Engine) Problems(ctx context.Context) (found []Problem, err error) {
 		}
 		for i, f := range functions {
 			if q := queues[i]; q.GetReady()+q.GetDelayed()+q.GetLeased() > 0 {
-				found, err = e.addStalled(ctx, found, f, kind)
+				found, err = e.addStalled(ctx, found, f, q)
 			}
 			if q := queues[i]; q.GetDead() > 0 && err == nil {
 				var oldest *eventspb.BrowseResponse
@@ -101,8 +121,8 @@ func (e *Engine) Problems(ctx context.Context) (found []Problem, err error) {
 }
 
 // addStalled looks at a queue's oldest messages. One stays there for as long as it is retried.
-func (e *Engine) addStalled(ctx context.Context, found []Problem, ref Ref, kind events.Kind) ([]Problem, error) {
-	oldest, err := e.cfg.Broker.Browse(ctx, &eventspb.BrowseRequest{Queue: ref.name(kind), Max: defaultPage})
+func (e *Engine) addStalled(ctx context.Context, found []Problem, ref Ref, q *eventspb.QueueInfo) ([]Problem, error) {
+	oldest, err := e.cfg.Broker.Browse(ctx, &eventspb.BrowseRequest{Queue: q.GetQueue(), Max: defaultPage})
 	now, _ := e.cfg.Dates()
 	cutoff := now.Add(-stalledAfter).UnixMilli()
 	limit := len(found) + problemsPerQueue

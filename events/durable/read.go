@@ -247,7 +247,8 @@ func (e *Engine) indexes(ctx context.Context, app string, q *Query) (found []ind
 func (e *Engine) queues(ctx context.Context, prefix string) (functions []Ref, _ []*eventspb.QueueInfo, _ error) {
 	res, err := e.cfg.Broker.Inspect(ctx, prefix)
 	for _, q := range res.GetQueues() {
-		_, app, function, _ := events.Split(q.GetQueue())
+		_, app, name, _ := events.Split(q.GetQueue())
+		function, _ := events.CutCallee(name)
 		functions = append(functions, Ref{App: app, Function: function})
 	}
 	return functions, res.GetQueues(), err

@@ -188,9 +188,17 @@ func (e *Engine) stopAll(ctx context.Context, i index, key state.VersionKey) err
 
 // drop removes all that a function has, unless an execution has started since its run queue was read.
 func (e *Engine) drop(ctx context.Context, f Ref, run *eventspb.QueueInfo) error {
-	_, err := e.cfg.Broker.Commit(ctx, &eventspb.Txn{
+	drops := []*eventspb.Drop{{Queue: run.GetQueue(), Keyspace: f.keyspace()}, {Queue: f.name(events.KindTimer)}, {Queue: f.name(events.KindChain)}}
+	_, calls, err := e.queues(ctx, events.ChainTo(f.App, f.Function, ""))
+	if err != nil {
+		return err
+	}
+	for _, q := range calls {
+		drops = append(drops, &eventspb.Drop{Queue: q.GetQueue()})
+	}
+	_, err = e.cfg.Broker.Commit(ctx, &eventspb.Txn{
 		Conditions: []*eventspb.Condition{{Keyspace: run.GetQueue(), Test: &eventspb.Condition_Newest{Newest: run.GetNewest()}}},
-		Drops:      []*eventspb.Drop{{Queue: run.GetQueue(), Keyspace: f.keyspace()}, {Queue: f.name(events.KindTimer)}, {Queue: f.name(events.KindChain)}},
+		Drops:      drops,
 	})
 	if isConflict(err) {
 		return nil // the next sweep decides

@@ -36,7 +36,8 @@ type worker struct {
 // Work processes and settles a message from a queue whose kind is durable. It implements
 // dispatch.Config.Durable. A message is retried until its execution ends.
 func (e *Engine) Work(ctx context.Context, task *events.Task, pace dispatch.Pace) {
-	kind, app, function, _ := events.Split(task.GetLease().GetQueue())
+	kind, app, name, _ := events.Split(task.GetLease().GetQueue())
+	function, _ := events.CutCallee(name)
 	w := &worker{Engine: e, task: task, requestID: ulid.Make().String(), secret: rand.Text()}
 	w.ref = Ref{app, function, recipient(task.GetMessage())}
 	calling, cancel := context.WithCancel(ctx)

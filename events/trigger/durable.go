@@ -1,9 +1,11 @@
 package trigger
 
 import (
+	"cmp"
 	"errors"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
@@ -21,6 +23,12 @@ func (b *Bindings) durablePolicy(view *state.View, kind events.Kind, app, functi
 	}
 	if kind == events.KindRun {
 		p.MaxInFlight = defaultInFlight(view, &clusterpb.Trigger{App: app, Function: function})
+	}
+	if _, callee := events.CutCallee(function); callee != "" {
+		app, name, _ := strings.Cut(callee, "/")
+		t := view.AsyncTrigger(state.FunctionKey{App: state.AppName(app), Name: state.FunctionName(name)})
+		p.PerGroup = groupLimits(t)
+		p.MaxInFlight = cmp.Or(int(t.GetMaxConcurrency()), p.MaxInFlight)
 	}
 	return p
 }

@@ -65,16 +65,20 @@ func failureRemedy(p durable.Problem) string {
 		return "the first cannot be resumed; start it again under another name, and " + accept
 	}
 	first := "fix the cause"
-	if x.Refusal != "" { // the same attempt would fail again
-		first = fmt.Sprintf("resuming %s on the same code was refused, so deploy code that can go on from its history", x.Name)
+	if p.NeedsCode {
+		first = "deploy a fix"
 	}
 	resume := fmt.Sprintf("covey dlq redrive run/%s --app %s", f.Function, f.App)
+	repair := fmt.Sprintf("covey execution resume %s/%s --status %s", f.App, f.Function, strings.ToLower(x.Status))
 	switch p.Way {
 	case durable.ByLargerHistory:
 		first = fmt.Sprintf("raise the limit with `covey app limits %s --max-history SIZE`", f.App)
-		fallthrough
+		resume = repair
+	case durable.ByAnotherVersion:
+		first = "deploy a durable version with a fix"
+		resume = repair + " --version live"
 	case durable.ByConfirmation:
-		resume = fmt.Sprintf("covey execution resume %s/%s --status %s", f.App, f.Function, strings.ToLower(x.Status))
+		resume = repair
 	}
 	return fmt.Sprintf("%s and run `%s`, or %s", first, resume, accept)
 }

@@ -161,6 +161,7 @@ func owners(view *state.View) func(label, value string) (created int64, owned bo
 				if kind == events.KindSend && view.Connection(state.AppName(app), name) != nil { // a receiver sends too
 					return 1, true
 				}
+				name, _ = events.CutCallee(name)
 				return function(app, name), true
 			case events.KindQueue:
 				return view.Source(state.SourceKey{Kind: state.QueueSource, App: state.AppName(app), Name: name}).GetCreatedUnixMs(), true
