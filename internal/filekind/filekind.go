@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 )
 
 // maxKeyFile is the size up to which a file is searched for a private key.
@@ -23,34 +24,39 @@ const (
 
 var (
 	// copySuffix matches an ending that leaves a file what it was.
-	copySuffix = regexp.MustCompile(`(?i)([._ -]+` + qualifier + `|\.(txt|` + packed + `)|~| ?\(\d+\))$`)
+	copySuffix = lazy(`(?i)([._ -]+` + qualifier + `|\.(txt|` + packed + `)|~| ?\(\d+\))$`)
 	// dataName matches a file that is neither code, a page nor a picture, and boilerplate one that any folder may have.
-	dataName    = regexp.MustCompile(`(?i)^[^.]+$|\.(txt|` + settings + `)$`)
-	boilerplate = regexp.MustCompile(`(?i)^(index|page-data|package|readme|license)(\.|$)`)
+	dataName    = lazy(`(?i)^[^.]+$|\.(txt|` + settings + `)$`)
+	boilerplate = lazy(`(?i)^(index|page-data|package|readme|license)(\.|$)`)
 
-	secretName = regexp.MustCompile(`(?i)^(id_(rsa|dsa|ecdsa|ed25519)|kubeconfig|\.?htpasswd|\.(pgpass|my\.cnf|netrc|pypirc|git-credentials|s3cfg|vault-token)` +
+	secretName = lazy(`(?i)^(id_(rsa|dsa|ecdsa|ed25519)|kubeconfig|\.?htpasswd|\.(pgpass|my\.cnf|netrc|pypirc|git-credentials|s3cfg|vault-token)` +
 		`|(` + qualifier + `[._-])?(credentials|secrets?)([ _-]` + qualifier + `)*((\.[\w-]+)*\.` + settings + `)?|client_secret.*\.json` +
 		`|\.env[._-].*|.*\.(env|key|p12|pfx|ppk|jks|kdbx|tfstate|tfvars|token))$`)
-	secretFolder = regexp.MustCompile(`(?i)(^|/)[._]?(secrets?|credentials)/`)
+	secretFolder = lazy(`(?i)(^|/)[._]?(secrets?|credentials)/`)
 	// A file with a variablesName is a secret only if it has an assignment.
-	variablesName = regexp.MustCompile(`(?i)(^|[._-])(env|vars)$`)
-	assignment    = regexp.MustCompile(`(?m)^\W*(export )?[A-Z][A-Z\d_]* ?=`)
+	variablesName = lazy(`(?i)(^|[._-])(env|vars)$`)
+	assignment    = lazy(`(?m)^\W*(export )?[A-Z][A-Z\d_]* ?=`)
 	// templateName matches a file that only shows which secrets to fill in.
-	templateName = regexp.MustCompile(`(?i)(^|[._-])(example|sample|template|schema)([._-]|$)`)
-	keyText      = regexp.MustCompile(`PRIVATE KEY( BLOCK)?-----(\s|\\n)+[\w+/]|\bAKIA[A-Z2-7]{16}\b`)
-	publicKey    = regexp.MustCompile(`(?s:-----BEGIN [A-Z ]*(PUBLIC KEY|CERTIFICATE).*?(-----END [A-Z ]*-----|$))|(ssh|ecdsa)-[\w-]+ AAAA.*`)
+	templateName = lazy(`(?i)(^|[._-])(example|sample|template|schema)([._-]|$)`)
+	keyText      = lazy(`PRIVATE KEY( BLOCK)?-----(\s|\\n)+[\w+/]|\bAKIA[A-Z2-7]{16}\b`)
+	publicKey    = lazy(`(?s:-----BEGIN [A-Z ]*(PUBLIC KEY|CERTIFICATE).*?(-----END [A-Z ]*-----|$))|(ssh|ecdsa)-[\w-]+ AAAA.*`)
 
-	databaseName = regexp.MustCompile(`(?i)\.(sqlite3?|db3?|duckdb)(-wal|-journal)?$`)
-	dumpName     = regexp.MustCompile(`(?i)\.(sql|dump|dmp|pgdump|bson|rdb|mdb|accdb|bak|backup)$`)
-	archiveName  = regexp.MustCompile(`(?i)\.` + packed + `$`)
-	backupName   = regexp.MustCompile(`(?i)backup|dump`)
-	backupFolder = regexp.MustCompile(`(?i)(^|[/._-])(backup|dump)s?/`)
+	databaseName = lazy(`(?i)\.(sqlite3?|db3?|duckdb)(-wal|-journal)?$`)
+	dumpName     = lazy(`(?i)\.(sql|dump|dmp|pgdump|bson|rdb|mdb|accdb|bak|backup)$`)
+	archiveName  = lazy(`(?i)\.` + packed + `$`)
+	backupName   = lazy(`(?i)backup|dump`)
+	backupFolder = lazy(`(?i)(^|[/._-])(backup|dump)s?/`)
 	// downloadName matches an archive that is made for visitors: a compressed page, or a program with its version, such as tcpdump-4.9.tar.gz.
-	downloadName = regexp.MustCompile(`(?i)\.(html|css|m?js|svg)\.(gz|zst)$` +
+	downloadName = lazy(`(?i)\.(html|css|m?js|svg)\.(gz|zst)$` +
 		`|([a-z](backup|dump)|(backup|dump)[_-]?[a-z]{2})[a-z_-]*[_-]v?\d{1,2}(\.(0|[1-9]\d?)){1,2}[._-][a-z]`)
-	phpName = regexp.MustCompile(`(?i)\.(php\d?|phtml)$`)
-	phpText = regexp.MustCompile(`(?i)<\?(php|=|\s)`)
+	phpName = lazy(`(?i)\.(php\d?|phtml)$`)
+	phpText = lazy(`(?i)<\?(php|=|\s)`)
 )
+
+// lazy compiles a pattern when it is first used. Every runtime's process links this package, and would otherwise start later.
+func lazy(pattern string) func() *regexp.Regexp {
+	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(pattern) })
+}
 
 // Sample is a file's name, and its first 16 KiB.
 type Sample struct {
@@ -78,9 +84,9 @@ func Read(name string, content io.Reader) Sample {
 }
 
 // named reports whether a pattern matches the file's name, or that of a file of which it is a copy, as a.sql.1.gz is of a.sql.
-func (s Sample) named(pattern *regexp.Regexp) bool {
-	for name := path.Base(s.name); !pattern.MatchString(name); {
-		original := copySuffix.ReplaceAllString(name, "")
+func (s Sample) named(pattern func() *regexp.Regexp) bool {
+	for name := path.Base(s.name); !pattern().MatchString(name); {
+		original := copySuffix().ReplaceAllString(name, "")
 		if original == name {
 			return false
 		}
@@ -90,36 +96,36 @@ func (s Sample) named(pattern *regexp.Regexp) bool {
 }
 
 // isDataIn reports whether the file holds data, and lies below a folder that says what kind.
-func (s Sample) isDataIn(folder *regexp.Regexp) bool {
-	return folder.MatchString(s.name) && s.named(dataName) && !boilerplate.MatchString(path.Base(s.name))
+func (s Sample) isDataIn(folder func() *regexp.Regexp) bool {
+	return folder().MatchString(s.name) && s.named(dataName) && !boilerplate().MatchString(path.Base(s.name))
 }
 
 // IsSecret reports whether the file looks like a private key or credentials.
 func (s Sample) IsSecret() bool {
-	byName := s.named(secretName) || s.isDataIn(secretFolder) || s.named(variablesName) && assignment.MatchString(s.head)
-	if byName && !templateName.MatchString(path.Base(s.name)) && !s.isPublicKey() {
+	byName := s.named(secretName) || s.isDataIn(secretFolder) || s.named(variablesName) && assignment().MatchString(s.head)
+	if byName && !templateName().MatchString(path.Base(s.name)) && !s.isPublicKey() {
 		return true
 	}
 	mayHoldKey := s.whole && (strings.Contains(s.head, "PRIVATE KEY") || strings.Contains(s.head, "AKIA"))
 	// AWS's documentation has access keys that end like this.
-	return mayHoldKey && slices.ContainsFunc(keyText.FindAllString(s.head, -1), func(key string) bool { return !strings.HasSuffix(key, "EXAMPLE") })
+	return mayHoldKey && slices.ContainsFunc(keyText().FindAllString(s.head, -1), func(key string) bool { return !strings.HasSuffix(key, "EXAMPLE") })
 }
 
 // isPublicKey reports whether the file has public keys or certificates, and nothing else.
 func (s Sample) isPublicKey() bool {
-	rest := publicKey.ReplaceAllString(s.head, "")
+	rest := publicKey().ReplaceAllString(s.head, "")
 	return s.whole && rest != s.head && strings.TrimSpace(rest) == "" && !strings.Contains(s.head, "PRIVATE KEY")
 }
 
 // IsDatabase reports whether the file looks like an embedded database.
 func (s Sample) IsDatabase() bool {
-	return databaseName.MatchString(s.name) || strings.HasPrefix(s.head, "SQLite format 3\x00")
+	return databaseName().MatchString(s.name) || strings.HasPrefix(s.head, "SQLite format 3\x00")
 }
 
 // IsBackup reports whether the file looks like a dump or a backup.
 func (s Sample) IsBackup() bool {
 	base := path.Base(s.name)
-	if s.named(archiveName) && !downloadName.MatchString(base) && (backupName.MatchString(base) || backupFolder.MatchString(s.name)) {
+	if s.named(archiveName) && !downloadName().MatchString(base) && (backupName().MatchString(base) || backupFolder().MatchString(s.name)) {
 		return true
 	}
 	return s.named(dumpName) || s.named(databaseName) || s.isDataIn(backupFolder) || strings.HasPrefix(s.head, "PGDMP")
@@ -128,5 +134,5 @@ func (s Sample) IsBackup() bool {
 // IsPHP tells config.php.inc from a saved page such as post.php.html by its content.
 func (s Sample) IsPHP() bool {
 	base := strings.ToLower(path.Base(s.name))
-	return s.named(phpName) || (strings.Contains(base, ".php") || strings.Contains(base, ".phtml")) && phpText.MatchString(s.head)
+	return s.named(phpName) || (strings.Contains(base, ".php") || strings.Contains(base, ".phtml")) && phpText().MatchString(s.head)
 }
