@@ -96,7 +96,7 @@ func WithDefaults(cfg *clusterpb.VersionConfig) *clusterpb.VersionConfig {
 	c.TimeoutIsDefault = c.TimeoutIsDefault || c.TimeoutMs == 0
 	runtime := runtimeinfo.Of(c.Runtime)
 	c.Pipefail = runtime.Native && runtime.Stdio && strings.Contains(c.Command, "|")
-	c.StrictResults = c.Runtime == runtimeinfo.NodeJS
+	c.StrictResults = runtime.StrictResults
 	if c.Preload {
 		c.MemoryBytes = orDefault(c.MemoryBytes, PreloadMemory)
 		c.Concurrency = orDefault(c.Concurrency, PreloadConcurrency)

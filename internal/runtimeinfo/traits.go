@@ -76,6 +76,8 @@ type Traits struct {
 	LargePayloads bool
 	// Cancels means that a handler learns of its timeout and can return, so that its process need not be killed.
 	Cancels bool
+	// StrictResults means that the runtime can refuse a result that its JSON would silently empty. New versions ask for that.
+	StrictResults bool
 	// SlowStart means that typical programs, such as web frameworks and the JVM, were not
 	// written with cold starts in mind.
 	SlowStart bool
