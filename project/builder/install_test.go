@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/covey-dev/covey/internal/archive"
@@ -214,5 +216,40 @@ func TestGoModuleNeedsNoCopyOfTheSDK(t *testing.T) {
 	code, _ := makeFor(t, dir)
 	if after, _ := project.ReadText(dir, "go.mod"); after != module || !linksModule(code.Artifacts[0].Path, coveyModule) {
 		t.Errorf("got %+v and go.mod %q", code, after)
+	}
+}
+
+func TestFunctionsThatAreBuiltTogetherInstallOnce(t *testing.T) {
+	t.Setenv("XDG_CACHE_HOME", t.TempDir())
+	var installs atomic.Int32
+	var builds sync.WaitGroup
+	for range 8 {
+		builds.Go(func() {
+			dir, err := cached([]string{"django"}, func(dir string) error {
+				installs.Add(1)
+				return exec.CommandContext(t.Context(), "mkdir", dir).Run() // a process takes long enough for the others to arrive
+			})
+			if err != nil || !project.Exists(dir) {
+				t.Errorf("got %q, %v", dir, err)
+			}
+		})
+	}
+	builds.Wait()
+	if installs.Load() != 1 {
+		t.Errorf("installed %d times", installs.Load())
+	}
+}
+
+func TestOnlyAProgramInstallsTheSDKAndOnlyFromAGivenPlace(t *testing.T) {
+	t.Parallel()
+	const fromGit = "covey @ git+https://example.com/covey#subdirectory=plugins/sdk/python"
+	for _, c := range []struct {
+		line, command string
+		installed     bool
+	}{{fromGit, "uvicorn web:app", true}, {fromGit, "", false}, {"covey==0.1.0", "uvicorn web:app", false}} {
+		from, err := readInstaller(t.Context(), testenv.Tree(t, map[string]string{"requirements.txt": "uvicorn\n" + c.line}), "python", c.command)
+		if err != nil || slices.Contains(from.Inputs(), c.line) != c.installed {
+			t.Errorf("%+v: got %v, %v", c, from, err)
+		}
 	}
 }
