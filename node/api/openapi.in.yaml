@@ -337,6 +337,26 @@ components:
     signature: {type: apiKey, name: Authorization, in: header, description: AWS4-HMAC-SHA256 with an access key of this cluster.
         On Lambda's routes only.}
   parameters:
+    hash:
+      name: hash
+      in: query
+      description: The SHA-256 that a token names, in hex. During a rotation, it selects the old CA for an old token.
+      schema: {type: string}
+    options:
+      name: options
+      in: query
+      description: The operation's options, such as covey-revision, and an object's metadata, encoded like a query.
+      schema: {type: string}
+    store.key:
+      name: key
+      in: query
+      description: The key of the item or the object, or the prefix for list.
+      schema: {type: string}
+    store.type:
+      name: type
+      in: query
+      description: The content type of an object.
+      schema: {type: string}
     Idempotency-Key:
       name: Idempotency-Key
       in: header

@@ -2094,6 +2094,52 @@ paths:
       summary: Settles received messages (experimental)
       tags: [publish]
       x-experimental: true
+  /v1/apps/{app}/stores/{store}/{source}/{operation}:
+    get:
+      description: The header X-Covey-Reply has the reply's attributes, encoded like a query.
+      operationId: readStore
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: store, required: true, schema: {type: string}}
+        - {in: path, name: source, required: true, schema: {type: string}}
+        - {in: path, name: operation, required: true, schema: {type: string}}
+        - {$ref: '#/components/parameters/store.key'}
+        - {$ref: '#/components/parameters/options'}
+      responses:
+        "200": {content: {application/octet-stream: {schema: {}}}, description: The result.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Runs the SDKs' operation get or list on a table or a bucket (experimental)
+      tags: [stores]
+      x-experimental: true
+    post:
+      operationId: writeStore
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {in: path, name: store, required: true, schema: {type: string}}
+        - {in: path, name: source, required: true, schema: {type: string}}
+        - {in: path, name: operation, required: true, schema: {type: string}}
+        - {$ref: '#/components/parameters/store.key'}
+        - {$ref: '#/components/parameters/options'}
+        - {$ref: '#/components/parameters/store.type'}
+      requestBody: {content: {application/octet-stream: {schema: {}}}}
+      responses:
+        "200": {content: {application/octet-stream: {schema: {}}}, description: The result.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Runs the SDKs' operation put, delete, upload or abort on a table or a bucket, and answers as a read does (experimental)
+      tags: [stores]
+      x-experimental: true
   /v1/apps/{app}/tables/{table}/export:
     get:
       operationId: exportItems
@@ -2551,8 +2597,10 @@ paths:
     get:
       description: Its SHA-256 is the last 64 characters of an API token.
       operationId: authority
+      parameters: [{$ref: '#/components/parameters/hash'}]
       responses:
         "200": {content: {application/x-pem-file: {schema: {}}}, description: The result.}
+        "400": {$ref: '#/components/responses/BadRequest'}
         default: {$ref: '#/components/responses/Problem'}
       security: []
       summary: Returns the certificate of the cluster's CA
@@ -3564,6 +3612,11 @@ components:
       schema: {type: integer}
     function: {description: Only this function., in: query, name: function, schema: {type: string}}
     group: {description: Only those of this group., in: query, name: group, schema: {type: string}}
+    hash:
+      description: The SHA-256 that a token names, in hex. During a rotation, it selects the old CA for an old token.
+      in: query
+      name: hash
+      schema: {type: string}
     interval:
       description: The time between two reports, from 100ms to 1m.
       in: query
@@ -3617,6 +3670,11 @@ components:
       in: query
       name: open
       schema: {type: boolean}
+    options:
+      description: The operation's options, such as covey-revision, and an object's metadata, encoded like a query.
+      in: query
+      name: options
+      schema: {type: string}
     outcome: {in: query, name: outcome, schema: {enum: [ok, refused, denied, failed], type: string}}
     path: {description: The start of the paths to include., in: query, name: path, schema: {type: string}}
     path.app: {description: The app., in: path, name: app, required: true, schema: {type: string}}
@@ -3715,6 +3773,12 @@ components:
       in: query
       name: step
       schema: {type: string}
+    store.key:
+      description: The key of the item or the object, or the prefix for list.
+      in: query
+      name: key
+      schema: {type: string}
+    store.type: {description: The content type of an object., in: query, name: type, schema: {type: string}}
     tail:
       description: Only this many of the newest lines.
       in: query

@@ -41,8 +41,15 @@ func NewCA(api *APICertificate, served bool) *CA {
 	})}
 }
 
-// Certificate returns the newest CA in DER.
-func (c *CA) Certificate() []byte { return c.cluster.Authority().Certificate() }
+// Certificate returns the newest CA in DER. During a rotation, the hash of its predecessor selects that.
+func (c *CA) Certificate(hash string) []byte {
+	ca := c.cluster.Authority()
+	if hash != ca.Hash() && ca.Includes(hash) {
+		chain := ca.Chain()
+		return chain[len(chain)-1]
+	}
+	return ca.Certificate()
+}
 
 // Rotate begins a rotation or finishes it, and waits for the running nodes to follow. It must run
 // on a voter. Either step can be repeated. The result lists no tokens.

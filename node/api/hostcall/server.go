@@ -87,7 +87,18 @@ type request struct {
 
 // Serve handles one host call. It implements executor.Config.Host.
 func (s *Server) Serve(ctx context.Context, caller executor.Guest, call *plugins.HostCall) (*plugins.HostReply, error) {
-	r := &request{HostCall: call, caller: caller, options: map[string]string{}, depth: call.Depth + 1}
+	r := newRequest(call)
+	r.caller = caller
+	if call.Op != frame.OpInvoke {
+		ctx = events.WithCause(ctx, r.cause())
+		ctx = events.WithParent(ctx, events.Parent{App: caller.App, Function: caller.Function, Queue: call.Queue, RequestID: call.RequestID, Depth: call.Depth})
+	}
+	return s.serveBudgeted(ctx, r)
+}
+
+// newRequest separates a call's options from the user's attributes.
+func newRequest(call *plugins.HostCall) *request {
+	r := &request{HostCall: call, options: map[string]string{}, depth: call.Depth + 1}
 	for _, a := range call.Attributes {
 		if isOption(a.Name) {
 			r.options[a.Name] = a.Value
@@ -101,11 +112,7 @@ func (s *Server) Serve(ctx context.Context, caller executor.Guest, call *plugins
 	if r.attributes != nil { // the SDKs hide these names when they read an object
 		r.attributes = asserted.Escape(r.attributes, func(name string) bool { return strings.HasPrefix(name, frame.OptionPrefix) })
 	}
-	if call.Op != frame.OpInvoke {
-		ctx = events.WithCause(ctx, r.cause())
-		ctx = events.WithParent(ctx, events.Parent{App: caller.App, Function: caller.Function, Queue: call.Queue, RequestID: call.RequestID, Depth: call.Depth})
-	}
-	return s.serveBudgeted(ctx, r)
+	return r
 }
 
 // isOption reports whether a request's attribute controls its operation. Any other is the user's, whatever its prefix.

@@ -25,7 +25,7 @@ type AccessKeys interface {
 
 // CA is the cluster's CA. Package keys implements and documents it.
 type CA interface {
-	Certificate() []byte
+	Certificate(hash string) []byte
 	Rotate(ctx context.Context, finish bool) (wire.CARotation, error)
 }
 
@@ -61,7 +61,7 @@ func (s *Tokens) Routes() []rest.Route {
 			In: wire.JoinTokenRequest{}, Out: wire.JoinToken{}, Status: 201, Once: true,
 		},
 		// Authority returns the certificate of the cluster's CA. Its SHA-256 is the last 64 characters of an API token.
-		{Method: "GET", Path: "/v1/ca", Public: s.serveCA, Out: rest.Media("application/x-pem-file")},
+		{Method: "GET", Path: "/v1/ca", Public: s.serveCA, Out: rest.Media("application/x-pem-file"), Params: "hash"},
 		// RotateCA begins to replace the cluster's CA, or finishes that. In between, both CAs work. The first step needs
 		// every voter, and the second every node. Both are safe to repeat.
 		{
@@ -85,9 +85,9 @@ const (
 )
 
 // serveCA serves GET /v1/ca. Every TLS handshake reveals the same certificate.
-func (s *Tokens) serveCA(w http.ResponseWriter, _ *http.Request) {
+func (s *Tokens) serveCA(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/x-pem-file")
-	_ = pem.Encode(w, &pem.Block{Type: "CERTIFICATE", Bytes: s.CA.Certificate()}) // fails only if the client disconnected
+	_ = pem.Encode(w, &pem.Block{Type: "CERTIFICATE", Bytes: s.CA.Certificate(r.URL.Query().Get("hash"))}) // fails only if the client disconnected
 }
 
 // rotateCA serves POST /v1/ca/rotate.
@@ -165,7 +165,7 @@ func (s *Tokens) newSecret(c *rest.Request, in *wire.TokenRequest, token *cluste
 		if len(in.Scopes) == 0 {
 			return "", rest.BadRequest("scopes: at least one of read, invoke, deploy, admin is needed")
 		}
-		token.CaHash = fmt.Sprintf("%x", sha256.Sum256(s.CA.Certificate()))
+		token.CaHash = fmt.Sprintf("%x", sha256.Sum256(s.CA.Certificate("")))
 		secret := auth.NewToken(token.GetCaHash())
 		hash := auth.HashOf(secret)
 		in.Kind = wire.KindAPI
