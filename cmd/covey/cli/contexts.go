@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -20,12 +21,12 @@ import (
 
 // clusterContext is what `covey login` stores about a cluster.
 type clusterContext struct {
-	Addresses []string `yaml:"addresses"`
+	Addresses []string `yaml:"addresses" json:"addresses"`
 	// Fallbacks are the other nodes, as they advertised themselves at the login.
-	Fallbacks []string `yaml:"fallbacks,omitempty"`
+	Fallbacks []string `yaml:"fallbacks,omitempty" json:"fallbacks,omitempty"`
 	// CA is in PEM. It is empty if the system's CAs verify the addresses.
-	CA    string `yaml:"ca,omitempty"`
-	Token string `yaml:"token"`
+	CA    string `yaml:"ca,omitempty" json:"ca,omitempty"`
+	Token string `yaml:"token" json:"token"`
 
 	unknown bool // the addresses must first prove that they belong to the cluster
 }
@@ -55,8 +56,8 @@ func (to clusterContext) at(addresses []string) clusterContext {
 
 // contextFile is a user's file of contexts.
 type contextFile struct {
-	Current  string                    `yaml:"current,omitempty"`
-	Contexts map[string]clusterContext `yaml:"contexts"`
+	Current  string                    `yaml:"current,omitempty" json:"current,omitempty"`
+	Contexts map[string]clusterContext `yaml:"contexts" json:"contexts"`
 
 	path string // empty if the user has no home directory
 }
@@ -82,16 +83,17 @@ func (s *session) readContexts() (*contextFile, error) {
 	return f, nil
 }
 
-// save replaces the file atomically. Only its owner can read it.
+// save replaces the file atomically. Only its owner can read it. It is in JSON's syntax, which is valid
+// YAML, so that the SDKs need no library for it.
 func (f *contextFile) save() error {
 	if f.path == "" {
 		return errors.New("save contexts: set HOME or XDG_CONFIG_HOME")
 	}
-	raw, err := yaml.Marshal(f)
+	raw, err := json.MarshalIndent(f, "", "  ")
 	if err := errors.Join(err, os.MkdirAll(filepath.Dir(f.path), 0o700)); err != nil {
 		return fmt.Errorf("save contexts: %w", err)
 	}
-	return fsync.WriteFile(f.path, raw)
+	return fsync.WriteFile(f.path, append(raw, '\n'))
 }
 
 func (f *contextFile) names() []string { return slices.Sorted(maps.Keys(f.Contexts)) }
