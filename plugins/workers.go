@@ -126,7 +126,7 @@ func (p *workerPool) invoke(ctx context.Context, call *Call) (*Result, error) {
 			return result, nil
 		}
 		if canceled, ok := errors.AsType[*CanceledError](err); ok {
-			return nil, frame.Canceled(canceled.Cause, p.settle(w, canceled.Settled(), graceOf(call.Deadline, call.RunToEnd)))
+			return nil, frame.Canceled(canceled.Cause, p.settle(w, canceled.Settled(), call.Deadline, call.RunToEnd))
 		}
 		if _, died := errors.AsType[*ExitError](err); !died {
 			p.put(w)
@@ -177,18 +177,25 @@ func graceOf(deadline time.Time, runToEnd bool) time.Duration {
 
 // settle disposes of the worker of an abandoned call, and returns a channel that is closed once the
 // call has stopped. The worker is kept if settled is closed within the grace. Without a grace, settle
-// waits until the worker is dead.
-func (p *workerPool) settle(w *Worker, settled <-chan struct{}, grace time.Duration) <-chan struct{} {
+// waits until the worker is dead. A call that has timed out gets WorkerGrace to clean up first.
+func (p *workerPool) settle(w *Worker, settled <-chan struct{}, deadline time.Time, runToEnd bool) <-chan struct{} {
+	grace := graceOf(deadline, runToEnd)
 	stopped := make(chan struct{})
 	wait := func() {
 		defer close(stopped)
 		select {
 		case <-settled:
-			if !isClosed(w.conn.Done()) {
+			if grace > 0 && !isClosed(w.conn.Done()) {
 				p.put(w)
 				return
 			}
 		case <-time.After(grace):
+		}
+		if timedOut := !deadline.IsZero() && !time.Now().Before(deadline); timedOut {
+			select {
+			case <-settled:
+			case <-time.After(WorkerGrace):
+			}
 		}
 		w.kill()
 		p.awaitExit(w)
@@ -469,7 +476,7 @@ func (s *workerStream) Close() error {
 		if settled := s.inner.Settled(); settled == nil { // the worker had sent everything
 			s.pool.put(w)
 		} else {
-			s.stopped = s.pool.settle(w, settled, graceOf(s.deadline, s.runToEnd))
+			s.stopped = s.pool.settle(w, settled, s.deadline, s.runToEnd)
 		}
 	}
 	return err
