@@ -3,6 +3,7 @@
 package packaging
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -25,12 +26,12 @@ func TestIntegrationPythonFunctionUsesTheWheel(t *testing.T) {
 		return
 	}
 	dir := project(t, "python")
-	run(t, dir, python, "-m", "pip", "install", "--no-index", "--target", "site", packaged(t, "*.whl"))
+	run(t, dir, python, "-m", "pip", "install", "--no-index", "--find-links", testenv.Dependency(t, "client-wheels"), "--target", "site", packaged(t, "*.whl"))
 	expect(t, run(t, dir, python, "-m", "unittest"), "Ran 2 tests")
 	// With --strict, mypy also fails if a line that expects a type error has none.
 	run(t, dir, python, "-m", "mypy", "--strict", "--python-version", "3.9", "main.py", "test_main.py")
 	// stubtest compares the declared types with the code.
-	run(t, dir, python, "-m", "mypy.stubtest", "--mypy-config-file", "stubtest.ini", "covey")
+	run(t, dir, python, "-m", "mypy.stubtest", "--mypy-config-file", "stubtest.ini", "--allowlist", "private.txt", "covey")
 }
 
 func TestIntegrationTypeScriptFunctionUsesTheNpmPackage(t *testing.T) {
@@ -45,6 +46,30 @@ func TestIntegrationTypeScriptFunctionUsesTheNpmPackage(t *testing.T) {
 	run(t, dir, npm, "install", "--offline", "--no-audit", "--cache", t.TempDir(), "--save-dev", packaged(t, "*.tgz"))
 	run(t, dir, node, tools+"/typescript/bin/tsc", "--typeRoots", tools+"/@types")
 	expect(t, run(t, dir, node, "--test-reporter=tap", "index.test.mjs"), "# pass 2")
+}
+
+func TestIntegrationSDKsInstallFromAGitURL(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	npm, node := testenv.Program(t, "npm"), testenv.Program(t, "node")
+	flit, wheels := testenv.Dependency(t, "flit-wheels"), testenv.Dependency(t, "client-wheels")
+	if testnet.Enter(t) == nil {
+		return
+	}
+	repository := t.TempDir() // of the working tree, which may differ from the last commit
+	run(t, root, "cp", "-r", "--parents", "package.json", ".gitignore", "plugins/sdk", repository)
+	run(t, repository, "sh", "-ec", "git init -q; git add -A; git -c user.name=test -c user.email=test@example.com commit -qm test")
+	url, dir := "git+file://"+repository, t.TempDir()
+	const submit = `covey.submit("task", 1, %s); %s(cluster.calls[0].group)`
+
+	run(t, dir, python, "-m", "pip", "install", "--no-index", "-f", flit, "-f", wheels, "--target", ".", url+"#subdirectory=plugins/sdk/python")
+	script := "import aiohttp, covey.testing\nwith covey.testing.Cluster(['task']) as cluster: " + fmt.Sprintf(submit, "group='acme'", "print")
+	expect(t, run(t, dir, python, "-c", script), "acme")
+
+	dir = t.TempDir()
+	run(t, dir, npm, "install", "--offline", "--no-audit", "--cache", t.TempDir(), "--prefix", dir, url)
+	script = "import * as covey from 'covey'; const cluster = covey.fakeCluster({functions: ['task']}); await " + fmt.Sprintf(submit, "{group: 'acme'}", "console.log")
+	expect(t, run(t, dir, node, "--input-type=module", "-e", script), "acme")
 }
 
 // packaged builds the SDKs as a release does, and returns the file that matches a pattern.

@@ -25,6 +25,7 @@ func TestIntegrationSDK(t *testing.T) {
 	}
 	cmd := exec.Command(interpreter, "--test", "sdk.test.mjs")
 	cmd.Dir = dir
+	cmd.Env = []string{"HOME=" + dir} // without the developer's login
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}

@@ -19,7 +19,7 @@ func TestIntegrationUnits(t *testing.T) {
 	t.Parallel()
 	testenv.Program(t, interpreter)
 	cmd := exec.CommandContext(t.Context(), interpreter, "-S", "-B", "-W", "error", "-m", "unittest", "discover", "-s", "tests")
-	cmd.Env = []string{}
+	cmd.Env = []string{"HOME=" + t.TempDir()} // without the developer's login
 	out, err := cmd.CombinedOutput()
 	if err != nil || strings.Contains(string(out), "Ran 0 tests") {
 		t.Errorf("%v\n%s", err, out)

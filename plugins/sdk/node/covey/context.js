@@ -111,6 +111,10 @@ class Context {
 		return invoke(name, payload, { ...options, context: this });
 	}
 
+	progress(value) {
+		return shared.storage.run(this, () => require('./platform.js').progress(value));
+	}
+
 	setContentType(contentType) {
 		this.response.contentType = String(contentType);
 	}

@@ -23,6 +23,8 @@ export interface InvokeOptions {
 	signal?: AbortSignal;
 	/** Resolve to a Buffer regardless of the response's content type. */
 	raw?: boolean;
+	/** Rejects with "Timeout" after so many milliseconds. The call may run on. */
+	timeout?: number;
 }
 
 export interface Logger {
@@ -80,7 +82,9 @@ export class Context {
 	/** Adds response metadata, such as an HTTP header. */
 	setAttribute(name: string, value: string): void;
 	/** Like the function `invoke`, for this call. */
-	invoke(name: string, payload?: Payload, options?: InvokeOptions): Promise<any>;
+	invoke<Out = any, In = Payload>(name: string, payload?: In, options?: InvokeOptions): Promise<Out>;
+	/** Like the function `progress`, for this call. Use this one if calls share an instance. */
+	progress(value: unknown): Promise<void>;
 }
 
 /** An error with a type that callers can branch on. Throwing one counts as a handled error. */
@@ -100,27 +104,37 @@ export class CoveyError extends Error {
 	readonly notStarted: boolean;
 	/** The called function's stack trace, if available. */
 	readonly remoteStack: string;
+	/** If `submitAll` has thrown it, the id of each call that is stored, or undefined. */
+	readonly ids?: (string | undefined)[];
 }
 
 /** Returns the context of the current call, or undefined outside a call. In a pooled connection's callback, it may be another call's. */
 export function current(): Context | undefined;
 
 /**
- * Calls another function of the same app, without the deadline that `context.invoke` passes on. `name` may carry a version or an alias, as in
+ * Calls a function, without the deadline that `context.invoke` passes on. `name` may carry a version or an alias, as in
  * "resize:3". Resolves to the parsed response if it is JSON, to a string if it is text, else to a Buffer; rejects with
  * a CoveyError if the function failed.
  */
-export function invoke(name: string, payload?: Payload, options?: InvokeOptions): Promise<any>;
+export function invoke<Out = any, In = Payload>(name: string, payload?: In, options?: InvokeOptions): Promise<Out>;
 
+export type Priority = 'high' | 'normal' | 'low';
+
+/** The options of a submitted call or an event. */
 export interface EventOptions {
 	/** The event type, such as "order.placed". */
 	type?: string;
-	/** Keeps events with the same key in order. */
+	/** Those with the same key run one at a time, in order. */
 	key?: string;
-	/** Further events with the same id are dropped for ten minutes. */
+	/** Further ones with the same id are dropped for ten minutes. */
 	dedup?: string;
-	/** Milliseconds before a queue delivers the message. */
+	/** Takes the place of the waiting one with the same `dedup` instead. This and the next three are for calls and queues. */
+	replace?: boolean;
+	/** Milliseconds before it may begin. */
 	delay?: number;
+	/** Whose work it is, such as a customer's. Groups take turns. */
+	group?: string;
+	priority?: Priority;
 	/** Metadata that triggers can filter on and functions can read. */
 	attributes?: Record<string, unknown>;
 	/** The content type of the payload; derived from it by default. */
@@ -192,10 +206,179 @@ export function table(name: string): Store;
 export function bucket(name: string): Bucket;
 
 /**
- * Invokes another function asynchronously and resolves to the call's id once it is persisted.
+ * Invokes a function asynchronously and resolves to the call's id once it is persisted.
  * The call survives a restart of every node and is retried on failure.
  */
-export function submit(name: string, payload?: Payload, options?: EventOptions): Promise<string>;
+export function submit<In = Payload>(name: string, payload?: In, options?: EventOptions): Promise<string>;
+
+export interface SubmitAllOptions<In> extends Omit<EventOptions, 'dedup' | 'replace'> {
+	/** Returns further options for one payload, such as its `dedup` or its `group`. */
+	each?: (payload: In) => Omit<EventOptions, 'attributes' | 'type'>;
+}
+
+/** Submits one call for each payload, up to 256 in a request, and resolves to their ids. If some are not stored, see `CoveyError.ids`. */
+export function submitAll<In = Payload>(name: string, payloads: Iterable<In>, options?: SubmitAllOptions<In>): Promise<string[]>;
+
+export type State = 'waiting' | 'running' | 'succeeded' | 'failed' | 'cancelled';
+
+/** The state of a submitted call. It is kept for a day after the call's end. */
+export interface Status<Progress = any> {
+	id: string;
+	function: string;
+	status: State;
+	attempts: number;
+	group: string;
+	priority: Priority;
+	/** What the handler has last reported, if anything. */
+	progress?: Progress;
+	/** Why the last attempt has failed. */
+	reason?: string;
+	error?: { errorType: string; errorMessage: string; stackTrace?: string[] };
+	/** The id of the call that has replaced this one. */
+	replacedBy?: string;
+	/** Times in RFC 3339. `next` is when a delay or a backoff ends. */
+	accepted: string;
+	next?: string;
+	finished?: string;
+}
+
+export interface AppOption {
+	/** The app of the calls, if it is not the function's or the client's own. */
+	app?: string;
+}
+
+export interface WaitOptions {
+	/** Rejects with "Timeout" after so many milliseconds. Neither this nor the signal cancels a call. */
+	timeout?: number;
+	signal?: AbortSignal;
+}
+
+export function status<Progress = any>(id: string, options?: AppOption): Promise<Status<Progress>>;
+
+/**
+ * Waits for a submitted call to end, and resolves to its result as `invoke` does. Rejects with the function's
+ * CoveyError if the call has failed for good, and with "Cancelled" if it was cancelled or replaced.
+ */
+export function wait<Out = any>(id: string, options?: WaitOptions & AppOption & { raw?: boolean }): Promise<Out>;
+
+/** Removes a submitted call that waits, or stops one that runs. Resolves to false if it has already succeeded or failed. */
+export function cancel(id: string, options?: AppOption): Promise<boolean>;
+
+/** In a handler, shows a JSON value of up to 4 KiB in the call's status. Each report costs about as much as a table's write. */
+export function progress(value: unknown): Promise<void>;
+
+export interface Conditions {
+	function?: string;
+	group?: string;
+	status?: State;
+	errorType?: string;
+	since?: Date;
+	until?: Date;
+}
+
+/** Submitted calls that meet some conditions. */
+export interface Selection {
+	list(): AsyncIterable<Status>;
+	/** Cancels the calls that wait or run, and resolves to how many. */
+	cancel(): Promise<number>;
+	/** Runs the calls that have failed again, under their ids, and resolves to how many. */
+	redrive(): Promise<number>;
+}
+
+export type Counts = Record<State | 'total', number>;
+
+/** The calls of one customer, upload or other group, in all of the app's functions. */
+export interface Group extends Selection {
+	counts(): Promise<Counts>;
+	/** Resolves once no call waits or runs. */
+	wait(options?: WaitOptions): Promise<Counts>;
+}
+
+/** Returns the calls that were submitted with a group. */
+export function group(name: string, options?: AppOption): Group;
+
+/** Returns the submitted calls that meet all conditions. */
+export function select(conditions: Conditions, options?: AppOption): Selection;
+
+/** One function, with the types of its input and its result. */
+export interface TypedFunction<In, Out> {
+	invoke(payload: In, options?: Omit<InvokeOptions, 'raw'>): Promise<Out>;
+	submit(payload: In, options?: EventOptions): Promise<string>;
+	submitAll(payloads: Iterable<In>, options?: SubmitAllOptions<In>): Promise<string[]>;
+	status(id: string): Promise<Status>;
+	wait(id: string, options?: WaitOptions): Promise<Out>;
+	cancel(id: string): Promise<boolean>;
+}
+
+/** Names a function and its types once. The types are not checked at run time. */
+export function newFunction<In = Payload, Out = any>(name: string): TypedFunction<In, Out>;
+
+export interface ClientOptions {
+	/** One or more nodes, as "host:port" or URLs. The default is COVEY_ADDR, and else the login's. */
+	address?: string | string[];
+	/** The default is COVEY_TOKEN, and else the login's. */
+	token?: string;
+	/** The default is COVEY_APP, and else "default". */
+	app?: string;
+	/** The path of a PEM file with the CA to trust. The default is COVEY_CA, and else the CA that the token names and the system's. */
+	ca?: string;
+	/** The name of a login. It overrides the environment. */
+	context?: string;
+}
+
+/** A cluster and an app, for a program that needs settings of its own. It connects when it is used, and needs no closing. */
+export class Client {
+	constructor(options?: ClientOptions);
+	readonly invoke: typeof invoke;
+	readonly submit: typeof submit;
+	readonly submitAll: typeof submitAll;
+	readonly status: typeof status;
+	readonly wait: typeof wait;
+	readonly cancel: typeof cancel;
+	readonly group: typeof group;
+	readonly select: typeof select;
+	readonly newFunction: typeof newFunction;
+	readonly queue: typeof queue;
+	readonly topic: typeof topic;
+	readonly bus: typeof bus;
+	readonly stream: typeof stream;
+	readonly table: typeof table;
+	readonly bucket: typeof bucket;
+}
+
+/** A call or an event that a fake cluster has accepted. */
+export interface FakeCall extends Omit<EventOptions, 'type' | 'contentType'> {
+	id: string;
+	/** The function's name, or a source such as "queue/orders". */
+	target: string;
+	/** As a handler gets it. */
+	payload: any;
+	status: State;
+	attempts: number;
+	progress?: any;
+	error?: CoveyError;
+	replacedBy?: string;
+}
+
+export interface FakeCluster {
+	/** The submitted calls, in order. */
+	readonly calls: FakeCall[];
+	/** The synchronous calls. */
+	readonly invoked: FakeCall[];
+	/** The events and messages. */
+	readonly sent: FakeCall[];
+	/** Runs up to limit waiting calls, including those that they submit, and resolves to how many. A failure is in its call's `error`. */
+	run(limit?: number): Promise<number>;
+	close(): void;
+}
+
+/**
+ * Creates a cluster in memory. Until it is closed, it serves the module's functions and every Client.
+ * `functions` maps names to handlers, or lists names whose calls the test will not run. `sources` lists queues, tables and the like, as in "table/totals".
+ * It refuses other names, and whatever exceeds a cluster's default limits. A submitted call runs once, when the test calls `run` or
+ * waits for it. Delays take no time.
+ */
+export function fakeCluster(options?: { functions?: Record<string, Handler<any, any>> | string[]; sources?: string[] }): FakeCluster;
 
 /** A logger that tags its lines with the current request id. */
 export const log: Logger;

@@ -4,6 +4,7 @@ import { createRequire } from 'node:module';
 const covey = createRequire(import.meta.url)('./index.js');
 
 export const {
-	Context, CoveyError, bucket, bus, current, invoke, log, queue, stream, submit, table, testContext, topic, withContext,
+	Client, Context, CoveyError, bucket, bus, cancel, current, fakeCluster, group, invoke, log, newFunction, progress, queue, select,
+	status, stream, submit, submitAll, table, testContext, topic, wait, withContext,
 } = covey;
 export default covey;

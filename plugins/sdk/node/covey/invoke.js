@@ -1,6 +1,8 @@
 // Invokes other functions, and encodes and decodes payloads.
 'use strict';
 
+const { CoveyError } = require('./errors.js');
+const { strictJSON } = require('./json.js');
 const { log } = require('./log.js');
 const shared = require('./shared.js');
 
@@ -16,7 +18,8 @@ function encode(value) {
 	if (value instanceof ArrayBuffer || value instanceof SharedArrayBuffer) {
 		return { body: new Uint8Array(value), contentType: 'application/octet-stream' };
 	}
-	return { body: Buffer.from(JSON.stringify(value) ?? 'null'), contentType: 'application/json' };
+	const json = shared.host ? JSON.stringify(value) ?? 'null' : strictJSON(value);
+	return { body: Buffer.from(json), contentType: 'application/json' };
 }
 
 const json = /^application\/(?:[^;]+\+)?json\s*(?:;|$)/i;
@@ -92,21 +95,52 @@ function decode(body, contentType) {
 
 const emptyBody = { body: new Uint8Array(0), contentType: 'application/json' };
 
-async function invoke(name, payload, options = {}) {
+// backend returns what serves the operations of a Client with that cluster, or of the module if it is undefined.
+// It has ask, as shared.host does.
+function backend(remote, context, what) {
+	const found = shared.fake ?? remote ?? shared.host;
+	if (found) {
+		return found;
+	}
+	if (context) { // The test of a handler must not reach the cluster that its author has logged in to.
+		throw new Error(`${what}: there is no node; pass a stub to testContext, or use fakeCluster`);
+	}
+	return require('./remote.js').fromEnvironment;
+}
+
+// within calls work with a signal that also aborts after timeout milliseconds. Both may be undefined.
+async function within(timeout, signal, work) {
+	if (timeout === undefined) {
+		return work(signal);
+	}
+	if (!(timeout >= 0)) {
+		throw new CoveyError('InvalidRequest', `a timeout must be a number of milliseconds from 0 up, not ${timeout}`, { platform: true });
+	}
+	signal?.throwIfAborted();
+	const both = new AbortController();
+	const pass = () => both.abort(signal.reason);
+	const expire = () => both.abort(new CoveyError('Timeout', 'the timeout has ended', { platform: true }));
+	const timer = timeout < 2 ** 31 ? setTimeout(expire, timeout) : undefined; // A longer timer would fire at once.
+	signal?.addEventListener('abort', pass, { once: true });
+	try {
+		return await work(both.signal);
+	} finally {
+		clearTimeout(timer);
+		signal?.removeEventListener('abort', pass);
+	}
+}
+
+async function invoke(name, payload, options = {}, remote) {
 	const context = options.context ?? shared.storage.getStore();
 	if (Object.hasOwn(context ?? {}, 'invoke')) {
 		return context.invoke(name, payload); // A test stub.
 	}
-	if (!shared.host) {
-		throw new Error(`invoke ${name}: there is no node; pass an invoke stub to testContext`);
-	}
 	const { body, contentType } = payload === undefined ? emptyBody : encode(payload);
-	const reply = await shared.host.invoke(context, String(name), body, {
-		contentType: options.contentType ?? contentType,
-		// The async context may be that of another call, as in a pooled connection's callback.
-		signal: options.signal ?? options.context?.stopSignal,
-		remaining: options.context?.getRemainingTimeInMillis(),
-	});
+	const to = backend(remote, context, `invoke ${name}`);
+	// The async context may be that of another call, as in a pooled connection's callback.
+	const reply = await within(options.timeout, options.signal ?? options.context?.stopSignal, (signal) => to.ask(context, 'invoke', String(name), body, {
+		contentType: options.contentType ?? contentType, signal, remaining: options.context?.getRemainingTimeInMillis(),
+	}));
 	return options.raw ? reply.body : decodeReply(reply);
 }
 
@@ -123,4 +157,4 @@ function decodeReply({ body, contentType }) {
 	}
 }
 
-module.exports = { decode, encode, invoke, parseText };
+module.exports = { backend, decode, decodeReply, encode, invoke, parseText, within };

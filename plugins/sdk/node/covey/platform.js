@@ -1,50 +1,63 @@
-// Queues, topics, buses, streams, tables and buckets of the function's app.
+// Client, with its queues, topics, buses, streams, tables and buckets. calls.js has what fewer functions need.
 'use strict';
 
 const shared = require('./shared.js');
 const { CoveyError } = require('./errors.js');
-const { encode, parseText } = require('./invoke.js');
+const { backend, encode, invoke, parseText } = require('./invoke.js');
+const { strictJSON } = require('./json.js');
 
 const emptyBody = { body: Buffer.alloc(0), contentType: '' };
 // How much of a large object one host call transfers.
 const partSize = 5 << 20;
 
 // ask makes a host call, labelled with the async context. options holds [name, value] pairs;
-// undefined values are omitted.
-async function ask(op, target, { body, contentType }, options = []) {
+// undefined and null values are omitted. remote is a Client's cluster, or undefined.
+async function ask(remote, op, target, { body, contentType }, options = [], signal) {
 	const context = shared.storage.getStore();
-	const attributes = options.filter(([, value]) => value !== undefined).map(([name, value]) => [name, String(value)]);
+	const attributes = options.filter(([, value]) => value !== undefined && value !== null).map(([name, value]) => [name, String(value)]);
 	let reply;
 	if (Object.hasOwn(context ?? {}, 'platform')) {
 		reply = await context.platform(op, target, Buffer.from(body), Object.fromEntries(attributes)); // A test stub.
-	} else if (shared.host?.ask) {
-		reply = await shared.host.ask(context, op, target, body, { contentType, attributes });
 	} else {
-		throw new Error(`${op} ${target}: there is no node; pass a platform stub to testContext`);
+		reply = await backend(remote, context, `${op} ${target}`).ask(context, op, target, body, { contentType, attributes, signal });
 	}
 	return { body: Buffer.from(reply.body ?? ''), contentType: reply.contentType ?? '', metadata: Object.fromEntries(reply.attributes ?? []) };
 }
 
-// enqueue submits an event or asynchronous call and resolves to its id.
-async function enqueue(op, target, payload, { type, key, dedup, delay, attributes = {}, contentType } = {}) {
+// optionsOf returns the pairs for the options of a submitted call or an event.
+function optionsOf({ type, key, dedup, delay, group, priority, replace, attributes = {} }) {
+	if (delay !== undefined && !(delay >= 0 && delay < 1e15)) {
+		throw new CoveyError('InvalidRequest', `a delay must be a number of milliseconds from 0 up, not ${delay}`, { platform: true });
+	}
+	return [
+		...Object.entries(attributes), ['type', type], ['covey-key', key], ['covey-dedup', dedup], ['covey-delay', delay && Math.round(delay)],
+		['covey-group', group], ['covey-priority', priority], ['covey-replace', replace ? 'true' : undefined],
+	];
+}
+
+// contentOf returns the body and content type of a submitted call or an event.
+function contentOf(payload, { contentType }) {
 	const encoded = payload === undefined ? emptyBody : encode(payload);
-	const { metadata } = await ask(op, target, { body: encoded.body, contentType: contentType ?? encoded.contentType }, [
-		...Object.entries(attributes), ['type', type], ['covey-key', key], ['covey-dedup', dedup], ['covey-delay', delay],
-	]);
+	return { body: encoded.body, contentType: contentType ?? encoded.contentType };
+}
+
+// enqueue submits an event or asynchronous call and resolves to its id.
+async function enqueue(remote, op, target, payload, options = {}) {
+	const { metadata } = await ask(remote, op, target, contentOf(payload, options), optionsOf(options));
 	return metadata['covey-id'] ?? '';
 }
 
-const submit = (name, payload, options) => enqueue('submit', String(name), payload, options);
-
 class Source {
+	#remote;
 	#target;
 
-	constructor(kind, name) {
+	constructor(remote, kind, name) {
+		this.#remote = remote;
 		this.#target = `${kind}/${name}`;
 	}
 
 	send(payload, options) {
-		return enqueue('send', this.#target, payload, options);
+		return enqueue(this.#remote, 'send', this.#target, payload, options);
 	}
 }
 
@@ -72,16 +85,18 @@ class Item {
 const keyText = (key) => (typeof key === 'object' ? JSON.stringify(key) : key);
 
 class Store {
+	#remote;
 	#target;
 
-	constructor(kind, name) {
+	constructor(remote, kind, name) {
+		this.#remote = remote;
 		this.#target = `${kind}/${name}/`;
 	}
 
 	async get(key, { offset, length } = {}) {
 		let reply;
 		try {
-			reply = await ask('get', this.#target + keyText(key), emptyBody, [['covey-offset', offset], ['covey-length', length]]);
+			reply = await ask(this.#remote, 'get', this.#target + keyText(key), emptyBody, [['covey-offset', offset], ['covey-length', length]]);
 		} catch (err) {
 			if (err.platform && err.type === 'NotFound') {
 				return undefined;
@@ -98,19 +113,19 @@ class Store {
 
 	async put(key, value, { revision, ttl, contentType, attributes = {} } = {}) {
 		const encoded = encode(value);
-		const { metadata } = await ask('put', this.#target + keyText(key), { body: encoded.body, contentType: contentType ?? encoded.contentType }, [
+		const { metadata } = await ask(this.#remote, 'put', this.#target + keyText(key), { body: encoded.body, contentType: contentType ?? encoded.contentType }, [
 			...Object.entries(attributes), ['covey-revision', revision], ['covey-ttl', ttl],
 		]);
 		return Number(metadata['covey-revision'] ?? 0);
 	}
 
 	async delete(key, { revision } = {}) {
-		await ask('delete', this.#target + keyText(key), emptyBody, [['covey-revision', revision]]);
+		await ask(this.#remote, 'delete', this.#target + keyText(key), emptyBody, [['covey-revision', revision]]);
 	}
 
 	async* list(prefix = '') {
 		for (let after = ''; after !== undefined;) {
-			const { body } = await ask('list', this.#target + prefix, emptyBody, [['covey-after', after]]);
+			const { body } = await ask(this.#remote, 'list', this.#target + prefix, emptyBody, [['covey-after', after]]);
 			const page = JSON.parse(body.toString());
 			for (const item of page.items) {
 				yield new Item({ ...item, value: Buffer.from(item.value ?? '', 'base64') });
@@ -121,10 +136,12 @@ class Store {
 }
 
 class Bucket extends Store {
+	#remote;
 	#target;
 
-	constructor(name) {
-		super('bucket', name);
+	constructor(remote, name) {
+		super(remote, 'bucket', name);
+		this.#remote = remote;
 		this.#target = `bucket/${name}/`;
 	}
 
@@ -177,7 +194,7 @@ class Bucket extends Store {
 		}
 		let metadata = {};
 		let number = 0;
-		const send = (op, body) => ask(op, this.#target + key, { body, contentType: contentType ?? '' }, [
+		const send = (op, body) => ask(this.#remote, op, this.#target + key, { body, contentType: contentType ?? '' }, [
 			...Object.entries(attributes), ['covey-revision', revision], ['covey-upload', metadata['covey-upload']], ['covey-part', ++number],
 		]);
 		try {
@@ -213,12 +230,38 @@ async function* parts(chunks) {
 	yield part.subarray(0, filled);
 }
 
-module.exports = {
-	bucket: (name) => new Bucket(name),
-	bus: (name) => new Source('bus', name),
-	queue: (name) => new Source('queue', name),
-	stream: (name) => new Source('stream', name),
-	submit,
-	table: (name) => new Store('table', name),
-	topic: (name) => new Source('topic', name),
-};
+// operationsOn returns the functions of the module, or the methods of a Client with that cluster. They need no `this`.
+function operationsOn(remote) {
+	const calls = () => require('./calls.js');
+	const own = {
+		invoke: (name, payload, options) => invoke(name, payload, options, remote),
+		submit: (name, payload, options) => enqueue(remote, 'submit', String(name), payload, options),
+		submitAll: (name, payloads, options) => calls().submitAll(remote, String(name), payloads, options),
+		status: (id, options) => calls().status(remote, String(id), options),
+		wait: (id, options) => calls().wait(remote, String(id), options),
+		cancel: (id, options) => calls().cancel(remote, String(id), options),
+		group: (name, options) => new (calls().Group)(remote, name, options),
+		select: (conditions, options) => new (calls().Selection)(remote, conditions, options),
+		newFunction: (name) => calls().newFunction(own, String(name)),
+		bucket: (name) => new Bucket(remote, name),
+		bus: (name) => new Source(remote, 'bus', name),
+		queue: (name) => new Source(remote, 'queue', name),
+		stream: (name) => new Source(remote, 'stream', name),
+		table: (name) => new Store(remote, 'table', name),
+		topic: (name) => new Source(remote, 'topic', name),
+	};
+	return own;
+}
+
+class Client {
+	constructor(options = {}) {
+		const { Remote } = require('./remote.js');
+		Object.assign(this, operationsOn(new Remote(options)));
+	}
+}
+
+async function progress(value) {
+	await ask(undefined, 'progress', '', { body: Buffer.from(strictJSON(value)), contentType: 'application/json' });
+}
+
+module.exports = { Client, ask, contentOf, operationsOn, optionsOf, progress };

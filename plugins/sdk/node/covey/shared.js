@@ -13,11 +13,13 @@ if (!globalThis[key]) {
 		// connection, so it only labels logs and requests, and holds the stubs of tests.
 		storage: new AsyncLocalStorage(),
 		// host is set by the runtime and undefined in a unit test:
-		//   invoke(context, name, body, { contentType, signal, remaining }) → Promise<{ body, contentType }>
-		//   ask(context, op, target, body, { contentType, signal, attributes }) → Promise<{ body, contentType, attributes }>,
-		//   for every other operation
+		//   invoke(context, name, body, { contentType, signal, remaining }) → Promise<{ body, contentType }>,
+		//   for the copies of earlier releases
+		//   ask(context, op, target, body, { contentType, signal, attributes }) → Promise<{ body, contentType, attributes }>
 		//   write(line), which writes a log line
 		host: undefined,
+		// fake is the open fakeCluster, if any. It has ask too.
+		fake: undefined,
 	};
 	Object.defineProperty(globalThis, key, { value: shared });
 }

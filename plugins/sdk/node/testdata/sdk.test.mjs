@@ -10,8 +10,8 @@ const required = createRequire(import.meta.url)('covey');
 test('require and import get the same SDK', () => {
 	assert.equal(covey, required);
 	assert.deepEqual(Object.keys(covey).sort(), [
-		'Context', 'CoveyError', 'bucket', 'bus', 'current', 'invoke', 'log', 'queue', 'stream', 'submit', 'table',
-		'testContext', 'topic', 'withContext',
+		'Client', 'Context', 'CoveyError', 'bucket', 'bus', 'cancel', 'current', 'fakeCluster', 'group', 'invoke', 'log', 'newFunction',
+		'progress', 'queue', 'select', 'status', 'stream', 'submit', 'submitAll', 'table', 'testContext', 'topic', 'wait', 'withContext',
 	]);
 	assert.equal(required.CoveyError, CoveyError);
 });
@@ -134,4 +134,21 @@ test('a rounded integer is reported once', (t) => {
 	parse('{"id":-9007199254740993}');
 	parse('{"id":9007199254740993}');
 	assert.equal(written.callCount(), 1);
+});
+
+// The conformance suite in test/e2e compares the fake with a real cluster. This covers what only a fake has.
+test('a fake cluster shows each call, and runs it on request', async (t) => {
+	const countdown = async (n, context) => {
+		await context.progress('working');
+		return n > 0 ? submit('countdown', n - 1) : new Map([[1, 2]]);
+	};
+	const cluster = covey.fakeCluster({ functions: { countdown } });
+	t.after(() => cluster.close());
+	await new covey.Client({ address: 'unused.invalid' }).newFunction('countdown').submit(2, { group: 7, priority: 'low', key: 'k', delay: 1000 });
+	const [{ target, payload, group, priority, key, delay, status }] = cluster.calls;
+	assert.deepEqual([target, payload, group, priority, key, delay, status], ['countdown', 2, '7', 'low', 'k', 1000, 'waiting']);
+	await assert.rejects(covey.select({ function: 'countdown', group: undefined }).cancel(), { type: 'InvalidRequest' });
+	await assert.rejects(covey.select({ function: 'countdown', gruop: '7' }).cancel(), TypeError);
+	assert.equal(await cluster.run(), 3);
+	assert.deepEqual(cluster.calls.map((call) => [call.status, call.error?.type, call.progress]).at(-1), ['failed', 'BadResult', 'working']);
 });

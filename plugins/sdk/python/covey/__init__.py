@@ -1,4 +1,4 @@
-"""The Python SDK for Covey functions: call context, typed errors, logging and app resources.
+"""The Python SDK for Covey: for functions, and for the programs that call them.
 
 A function is a callable that gets an event and the call's context::
 
@@ -9,42 +9,63 @@ A function is a callable that gets an event and the call's context::
             raise covey.Error("MissingName", "the input has no name")
         return {"greeting": f"Hello, {event['name']}!"}
 
-The package needs only the standard library and works without a node: create a Context and call the handler
-(see covey.testing for host calls).
+Another function, or any program with COVEY_ADDR and COVEY_TOKEN or a login, calls it like this::
+
+    call = covey.submit("greet", {"name": "quail"})
+    print(covey.wait(call).json())
+
+In a function, the package imports only the standard library. Tests need no cluster; see covey.testing.
 """
 
 from ._context import Context, as_file, current, raw
-from ._errors import Cancelled, Conflict, Error, NotFound, NotStarted
-from ._host import Reply, ainvoke, invoke
+from ._errors import Cancelled, Conflict, Error, Interrupted, NotFound, NotStarted, Timeout
+from ._host import Reply
 from ._log import LogHandler
-from ._platform import Bucket, Item, Source, Store, asubmit, bucket, bus, queue, stream, submit, table, topic
+from ._platform import Bucket, Item, Source, Store, ainvoke, asubmit, bucket, bus, invoke, queue, stream, submit, table, topic
 
 __all__ = [
     "Bucket",
     "Cancelled",
+    "Client",
     "Conflict",
     "Context",
     "Error",
+    "Group",
+    "Interrupted",
     "Item",
     "LogHandler",
     "NotFound",
     "NotStarted",
     "Reply",
+    "Selection",
     "Source",
     "Store",
+    "Timeout",
+    "acancel",
     "ainvoke",
+    "aprogress",
     "as_file",
+    "astatus",
     "asubmit",
+    "asubmit_all",
+    "await_",
     "bucket",
     "bus",
+    "cancel",
     "current",
+    "group",
     "invoke",
+    "progress",
     "queue",
     "raw",
+    "select",
+    "status",
     "stream",
     "submit",
+    "submit_all",
     "table",
     "topic",
+    "wait",
 ]
 __version__ = "0.1.0"
 
@@ -55,4 +76,9 @@ def __getattr__(name):
         from ._map import map
 
         return map
+    if name in __all__:  # These are loaded late for the same reason.
+        from . import _calls
+
+        globals()[name] = getattr(_calls.module, name, None) or getattr(_calls, name)
+        return globals()[name]
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

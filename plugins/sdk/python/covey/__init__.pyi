@@ -5,41 +5,71 @@ import io
 import logging
 import os
 import threading
-from collections.abc import AsyncIterator, Callable, Generator, Iterable, Iterator, Mapping
-from typing import Any, TypeVar
+from collections.abc import AsyncIterator, Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from datetime import datetime, timedelta
+from typing import Any, Literal, TypedDict, TypeVar
 
-from typing_extensions import Self
+from typing_extensions import Self, TypeAlias, Unpack
 
 __all__ = [
     "Bucket",
     "Cancelled",
+    "Client",
     "Conflict",
     "Context",
     "Error",
+    "Group",
+    "Interrupted",
     "Item",
     "LogHandler",
     "NotFound",
     "NotStarted",
     "Reply",
+    "Selection",
     "Source",
     "Store",
+    "Timeout",
+    "acancel",
     "ainvoke",
+    "aprogress",
     "as_file",
+    "astatus",
     "asubmit",
+    "asubmit_all",
+    "await_",
     "bucket",
     "bus",
+    "cancel",
     "current",
+    "group",
     "invoke",
+    "progress",
     "queue",
     "raw",
+    "select",
+    "status",
     "stream",
     "submit",
+    "submit_all",
     "table",
     "topic",
+    "wait",
 ]
 __version__: str
 
 _Handler = TypeVar("_Handler", bound=Callable[..., object])
+_Payload = TypeVar("_Payload")
+_Seconds: TypeAlias = float | timedelta
+_Priority = Literal["high", "normal", "low"]
+_State = Literal["waiting", "running", "succeeded", "failed", "cancelled"]
+
+class _Conditions(TypedDict, total=False):
+    function: str | None
+    group: str | None
+    status: _State | None
+    error_type: str | None
+    since: datetime | None
+    until: datetime | None
 
 class Context:
     request_id: str
@@ -92,6 +122,7 @@ class Error(Exception):
     stack: str
     platform: bool
     unhandled: bool
+    ids: Sequence[str | None]
     def __init__(
         self,
         type: str,
@@ -116,6 +147,11 @@ class Conflict(Error):
 
 class Cancelled(Error):
     def __init__(self, message: str = ...) -> None: ...
+
+class Timeout(Error):
+    def __init__(self, message: str = ...) -> None: ...
+
+class Interrupted(KeyboardInterrupt): ...
 
 class LogHandler(logging.Handler):
     def __init__(self, fd: int = 2) -> None: ...
@@ -142,8 +178,11 @@ class Source:
         type: str | None = None,
         key: str | None = None,
         dedup: str | None = None,
-        delay: float | None = None,
+        delay: _Seconds | None = None,
         attributes: Mapping[str, object] | None = None,
+        group: str | None = None,
+        priority: _Priority | None = None,
+        replace: bool = False,
     ) -> str: ...
     async def asend(
         self,
@@ -152,8 +191,11 @@ class Source:
         type: str | None = None,
         key: str | None = None,
         dedup: str | None = None,
-        delay: float | None = None,
+        delay: _Seconds | None = None,
         attributes: Mapping[str, object] | None = None,
+        group: str | None = None,
+        priority: _Priority | None = None,
+        replace: bool = False,
     ) -> str: ...
 
 class Store:
@@ -211,33 +253,129 @@ class Bucket(Store):
         attributes: Mapping[str, object] | None = None,
     ) -> int: ...
 
+class Selection:
+    def __init__(self, conditions: Mapping[str, Any], app: str | None) -> None: ...
+    def list(self) -> Iterator[dict[str, Any]]: ...
+    def alist(self) -> AsyncIterator[dict[str, Any]]: ...
+    def cancel(self) -> int: ...
+    async def acancel(self) -> int: ...
+    def redrive(self) -> int: ...
+    async def aredrive(self) -> int: ...
+
+class Group(Selection):
+    name: str
+    def counts(self) -> dict[str, Any]: ...
+    async def acounts(self) -> dict[str, Any]: ...
+    def wait(self, *, timeout: _Seconds | None = None) -> dict[str, Any]: ...
+    async def await_(self, *, timeout: _Seconds | None = None) -> dict[str, Any]: ...
+
+class Client:
+    def __init__(
+        self,
+        address: str | Sequence[str] | None = None,
+        token: str | None = None,
+        *,
+        app: str | None = None,
+        ca: str | os.PathLike[str] | None = None,
+        context: str | None = None,
+    ) -> None: ...
+    def invoke(self, name: str, payload: object = None, *, timeout: _Seconds | None = None) -> Reply: ...
+    async def ainvoke(self, name: str, payload: object = None, *, timeout: _Seconds | None = None) -> Reply: ...
+    def submit(
+        self,
+        name: str,
+        payload: object = None,
+        *,
+        group: str | None = None,
+        priority: _Priority | None = None,
+        key: str | None = None,
+        dedup: str | None = None,
+        replace: bool = False,
+        delay: _Seconds | None = None,
+        attributes: Mapping[str, object] | None = None,
+    ) -> str: ...
+    async def asubmit(
+        self,
+        name: str,
+        payload: object = None,
+        *,
+        group: str | None = None,
+        priority: _Priority | None = None,
+        key: str | None = None,
+        dedup: str | None = None,
+        replace: bool = False,
+        delay: _Seconds | None = None,
+        attributes: Mapping[str, object] | None = None,
+    ) -> str: ...
+    def submit_all(
+        self,
+        name: str,
+        payloads: Iterable[_Payload],
+        *,
+        group: str | None = None,
+        priority: _Priority | None = None,
+        key: str | None = None,
+        delay: _Seconds | None = None,
+        attributes: Mapping[str, object] | None = None,
+        each: Callable[[_Payload], Mapping[str, Any]] | None = None,
+    ) -> list[str]: ...
+    async def asubmit_all(
+        self,
+        name: str,
+        payloads: Iterable[_Payload],
+        *,
+        group: str | None = None,
+        priority: _Priority | None = None,
+        key: str | None = None,
+        delay: _Seconds | None = None,
+        attributes: Mapping[str, object] | None = None,
+        each: Callable[[_Payload], Mapping[str, Any]] | None = None,
+    ) -> list[str]: ...
+    def status(self, id: str, *, app: str | None = None) -> dict[str, Any]: ...
+    async def astatus(self, id: str, *, app: str | None = None) -> dict[str, Any]: ...
+    def wait(self, id: str, *, timeout: _Seconds | None = None, app: str | None = None) -> Reply: ...
+    async def await_(self, id: str, *, timeout: _Seconds | None = None, app: str | None = None) -> Reply: ...
+    def cancel(self, id: str, *, app: str | None = None) -> bool: ...
+    async def acancel(self, id: str, *, app: str | None = None) -> bool: ...
+    def progress(self, value: object) -> None: ...
+    async def aprogress(self, value: object) -> None: ...
+    def group(self, name: str, *, app: str | None = None) -> Group: ...
+    def select(self, *, app: str | None = None, **conditions: Unpack[_Conditions]) -> Selection: ...
+    def queue(self, name: str) -> Source: ...
+    def topic(self, name: str) -> Source: ...
+    def bus(self, name: str) -> Source: ...
+    def stream(self, name: str) -> Source: ...
+    def table(self, name: str) -> Store: ...
+    def bucket(self, name: str) -> Bucket: ...
+
+# The module's functions are the methods of a Client.
+_module: Client
+invoke = _module.invoke
+ainvoke = _module.ainvoke
+submit = _module.submit
+asubmit = _module.asubmit
+submit_all = _module.submit_all
+asubmit_all = _module.asubmit_all
+status = _module.status
+astatus = _module.astatus
+wait = _module.wait
+await_ = _module.await_
+cancel = _module.cancel
+acancel = _module.acancel
+progress = _module.progress
+aprogress = _module.aprogress
+group = _module.group
+select = _module.select
+queue = _module.queue
+topic = _module.topic
+bus = _module.bus
+stream = _module.stream
+table = _module.table
+bucket = _module.bucket
+
 def current() -> Context | None: ...
 def as_file(handler: _Handler) -> _Handler: ...
 def raw(handler: _Handler) -> _Handler: ...
-def invoke(name: str, payload: object = None) -> Reply: ...
-async def ainvoke(name: str, payload: object = None) -> Reply: ...
-def submit(
-    name: str,
-    payload: object = None,
-    *,
-    key: str | None = None,
-    dedup: str | None = None,
-    attributes: Mapping[str, object] | None = None,
-) -> str: ...
-async def asubmit(
-    name: str,
-    payload: object = None,
-    *,
-    key: str | None = None,
-    dedup: str | None = None,
-    attributes: Mapping[str, object] | None = None,
-) -> str: ...
-def queue(name: str) -> Source: ...
-def topic(name: str) -> Source: ...
-def bus(name: str) -> Source: ...
-def stream(name: str) -> Source: ...
-def table(name: str) -> Store: ...
-def bucket(name: str) -> Bucket: ...
 def map(
     name: str,
     inputs: Iterable[Any] | os.PathLike[str],

@@ -4,7 +4,7 @@ import threading
 import time
 from contextvars import ContextVar
 
-_current = ContextVar("covey_context", default=None)
+_current: "ContextVar[Context | None]" = ContextVar("covey_context", default=None)
 # Guards the lazy creation of cancellation events. Few handlers use them, so one lock is
 # enough.
 _event_lock = threading.Lock()
@@ -50,6 +50,7 @@ class Context:
         "_deadline",
         "_event",
         "_input_file",
+        "_is_abandoned",
         "_is_cancelled",
         "_large_output",
         "_payload",
@@ -98,7 +99,7 @@ class Context:
         self._input_file = ""
         self._large_output = False
         self._event = None
-        self._is_cancelled = False
+        self._is_abandoned = self._is_cancelled = False
         self._reply_content_type = ""
         self._reply_status = 0
         self._reply_attributes = None
@@ -138,17 +139,22 @@ class Context:
         """A threading.Event that is set when the caller disconnects or the call is cancelled.
 
         After a disconnect, the handler may still finish. A cancellation also cancels an async handler's task.
+        A plain handler gets Interrupted, unless it has read this property, and so watches for itself.
         """
         with _event_lock:
             if self._event is None:
                 self._event = threading.Event()
-                if self._is_cancelled:
+                if self._is_abandoned:
                     self._event.set()
             return self._event
 
     def _cancel(self):
+        self._is_cancelled = True
+        self._abandon()
+
+    def _abandon(self):
         with _event_lock:
-            self._is_cancelled = True
+            self._is_abandoned = True
             if self._event is not None:
                 self._event.set()
 

@@ -7,6 +7,9 @@ class Error(Exception):
     A handler raises one to fail its call. invoke raises one when the called function fails.
     """
 
+    ids: "list[str | None] | tuple[()]" = ()
+    """If submit_all has raised it, the id of each call that is stored, or None."""
+
     def __init__(self, type, message="", *, final=False, retry_after=0.0, stack="", platform=False, unhandled=False):
         super().__init__(type, message)
         self.type = type
@@ -16,7 +19,7 @@ class Error(Exception):
         self.final = final
         """True if a retry cannot help. An event or an asynchronous call then fails at once."""
         self.retry_after = retry_after
-        """The seconds until the next attempt, up to a day, or zero for the usual backoff."""
+        """The seconds until the next attempt, up to a day, or zero for the usual backoff. Such a wait uses no attempt, unless the trigger sets attempts."""
         self.stack = stack
         """The called function's stack trace, if available."""
         self.platform = platform
@@ -26,6 +29,13 @@ class Error(Exception):
 
     def __str__(self):
         return f"{self.type}: {self.message}"
+
+    def __reduce__(self):  # The subclasses take other arguments than they pass on.
+        return _restore, (type(self), self.args), vars(self)
+
+
+def _restore(cls, args):
+    return cls.__new__(cls, *args)
 
 
 class NotStarted(Error):
@@ -56,3 +66,14 @@ class Cancelled(Error):
 
     def __init__(self, message="the call was cancelled"):
         super().__init__("Cancelled", message)
+
+
+class Timeout(Error):
+    """The timeout that was passed to invoke or wait has ended. The call may run on."""
+
+    def __init__(self, message="the timeout has ended"):
+        super().__init__("Timeout", message, platform=True)
+
+
+class Interrupted(KeyboardInterrupt):
+    """Raised in a plain handler whose call has timed out or was cancelled. Like Ctrl-C, it passes `except Exception`."""

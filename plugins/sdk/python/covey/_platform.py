@@ -1,50 +1,61 @@
-"""Queues, topics, buses, streams, tables and buckets of the function's app."""
+"""Calls, queues, topics, buses, streams, tables and buckets. _calls.py has the operations that fewer functions need."""
 
 import functools
 import io
 import json
+import time
 from base64 import b64decode
 
 from . import _host
 from ._context import current
-from ._errors import Conflict, NotFound
+from ._errors import Conflict, Error, NotFound
 from ._host import Reply, encode
 
 _PART_SIZE = 5 << 20  # How much of a large object one host call transfers.
 
 
 def _sync_and_async(steps):
-    """Build blocking and async versions of an operation.
+    """Build blocking and async versions of a method. Its object's _remote says where the requests go.
 
     steps is a generator function. It yields each request as (op, target, body, content type,
-    options) and is resumed with the Reply or the error.
+    options) and is resumed with the Reply or the error. To pause, it yields the seconds.
     """
 
     @functools.wraps(steps)
-    def wait(*args, **kwargs):
-        running = steps(*args, **kwargs)
+    def wait(self, *args, **kwargs):
+        running = steps(self, *args, **kwargs)
         resume, result = running.send, None
         while True:
             try:
-                op, target, body, content_type, options = resume(result)
+                step = resume(result)
             except StopIteration as end:
                 return end.value
+            resume = running.send
             try:
-                resume, result = running.send, _host._node.call(op, target, body, content_type, current(), options)
+                if type(step) is float:
+                    result = time.sleep(step)
+                else:
+                    result = _host.backend(self._remote).call(*step[:4], current(), step[4])
             except Exception as err:
                 resume, result = running.throw, err
 
     @functools.wraps(steps)
-    async def awaited(*args, **kwargs):
-        running = steps(*args, **kwargs)
+    async def awaited(self, *args, **kwargs):
+        running = steps(self, *args, **kwargs)
         resume, result = running.send, None
         while True:
             try:
-                op, target, body, content_type, options = resume(result)
+                step = resume(result)
             except StopIteration as end:
                 return end.value
+            resume = running.send
             try:
-                resume, result = running.send, await _host._node.acall(op, target, body, content_type, current(), options)
+                if type(step) is float:
+                    import asyncio
+
+                    result = await asyncio.sleep(step)
+                else:
+                    result = await _host.backend(self._remote).acall(*step[:4], current(), step[4])
             except Exception as err:
                 resume, result = running.throw, err
 
@@ -59,36 +70,33 @@ def _options(attributes, **options):
     return pairs + [("covey-" + name, str(value)) for name, value in options.items() if value is not None]
 
 
-def _enqueue(op, target, payload, type, key, dedup, delay, attributes):
+def _millis(span):
+    """Convert seconds or a timedelta, and pass None on."""
+    if span is None:
+        return None
+    seconds = span.total_seconds() if hasattr(span, "total_seconds") else span
+    if not 0 <= seconds < 1e12:
+        raise Error("InvalidRequest", f"a time must be a number of seconds from 0 up, not {span!r}", platform=True)
+    return int(seconds * 1000)
+
+
+def _enqueue(op, target, payload, attributes, delay, replace, **options):
     """Submit an event or asynchronous call and return its id."""
     body, content_type = encode(payload)
-    delay = None if delay is None else int(delay * 1000)
-    options = _options(attributes, key=key, dedup=dedup, delay=delay)
-    if type is not None:
-        options.append(("type", type))
+    options = _options(attributes, delay=_millis(delay), replace="true" if replace else None, **options)
     reply = yield op, target, body, content_type, options
     return reply.attributes.get("covey-id", "")
-
-
-def _submit(name, payload=None, *, key=None, dedup=None, attributes=None):
-    """Invoke another function asynchronously and return the call's id once it is persisted.
-
-    The call survives a restart of every node and is retried on failure. Calls with the same
-    key run in order. Further calls with the same dedup id are dropped for ten minutes.
-    """
-    return (yield from _enqueue("submit", name, payload, None, key, dedup, None, attributes))
-
-
-submit, asubmit = _sync_and_async(_submit)
 
 
 class Source:
     """A queue, topic, bus or stream."""
 
+    _remote = None
+
     def __init__(self, kind, name):
         self._target = f"{kind}/{name}"
 
-    def _send(self, payload=None, *, type=None, key=None, dedup=None, delay=None, attributes=None):
+    def _send(self, payload=None, *, type=None, key=None, dedup=None, delay=None, attributes=None, group=None, priority=None, replace=False):
         """Send an event and return its id once a majority of nodes have persisted it.
 
         Payloads other than bytes and text are encoded as JSON.
@@ -96,10 +104,12 @@ class Source:
         type: the event type, such as "order.placed".
         key: events with the same key are delivered in order.
         dedup: further events with the same id are dropped for ten minutes.
-        delay: seconds before a queue delivers the message.
         attributes: metadata that triggers can filter on and functions can read.
+        delay, group, priority and replace are for a queue, and work as in submit.
         """
-        return (yield from _enqueue("send", self._target, payload, type, key, dedup, delay, attributes))
+        if type is not None:
+            attributes = {**(attributes or {}), "type": type}
+        return (yield from _enqueue("send", self._target, payload, attributes, delay, replace, key=key, dedup=dedup, group=group, priority=priority))
 
     send, asend = _sync_and_async(_send)
 
@@ -129,6 +139,8 @@ def _key(key):
 
 class Store:
     """A table or a bucket."""
+
+    _remote = None
 
     def __init__(self, kind, name):
         self._target = f"{kind}/{name}/"
@@ -310,34 +322,72 @@ class _ObjectFile(io.RawIOBase):
         return len(data)
 
 
-def queue(name):
-    """Return a queue. Each message is processed by one function."""
-    return Source("queue", name)
+class Operations:
+    """The base of Client. The module's own functions are the methods of an instance."""
+
+    _remote = None
+
+    def _invoke(self, name, payload=None, *, timeout=None):
+        """Call a function and return its Reply (bytes with a json method).
+
+        name may have a qualifier, as in "resize:3" or "resize:beta". Payloads other than bytes and text
+        are encoded as JSON. Raises Error if the function fails, or NotStarted if the call had no effect
+        and is safe to retry. After timeout seconds it raises Timeout, and the call may run on.
+        In a function, the current call's deadline applies too.
+        """
+        body, content_type = encode(payload)
+        return (yield "invoke", name, body, content_type, () if timeout is None else _options(None, timeout=_millis(timeout)))
+
+    invoke, ainvoke = _sync_and_async(_invoke)
+
+    def _submit(self, name, payload=None, *, group=None, priority=None, key=None, dedup=None, replace=False, delay=None, attributes=None):
+        """Invoke a function asynchronously and return the call's id once it is persisted.
+
+        The call survives a restart of every node and is retried on failure.
+
+        group: whose work the call is, such as a customer's. Groups take turns.
+        priority: "high", "normal" or "low".
+        key: calls with the same key run one at a time, in order.
+        dedup: further calls with the same id are dropped for ten minutes, and get this call's id.
+        replace: take the place of the waiting call with the same dedup instead.
+        delay: the seconds, or the timedelta, before the call may begin.
+        """
+        return (yield from _enqueue("submit", name, payload, attributes, delay, replace, key=key, dedup=dedup, group=group, priority=priority))
+
+    submit, asubmit = _sync_and_async(_submit)
+
+    def _own(self, resource):
+        resource._remote = self._remote
+        return resource
+
+    def queue(self, name):
+        """Return a queue. Each message is processed by one function."""
+        return self._own(Source("queue", name))
+
+    def topic(self, name):
+        """Return a topic: each event goes to every trigger on it."""
+        return self._own(Source("topic", name))
+
+    def bus(self, name):
+        """Return an event bus. Each event goes to the triggers whose pattern matches it."""
+        return self._own(Source("bus", name))
+
+    def stream(self, name):
+        """Return a stream, which retains events in order for current and future consumers."""
+        return self._own(Source("stream", name))
+
+    def table(self, name):
+        """Return a key-value table. Values can be up to 64 KiB.
+
+        In a typed table, a key is a dict of its attributes, or the bare value, and a value is a dict.
+        """
+        return self._own(Store("table", name))
+
+    def bucket(self, name):
+        """Return an object bucket."""
+        return self._own(Bucket("bucket", name))
 
 
-def topic(name):
-    """Return a topic: each event goes to every trigger on it."""
-    return Source("topic", name)
-
-
-def bus(name):
-    """Return an event bus. Each event goes to the triggers whose pattern matches it."""
-    return Source("bus", name)
-
-
-def stream(name):
-    """Return a stream, which retains events in order for current and future consumers."""
-    return Source("stream", name)
-
-
-def table(name):
-    """Return a key-value table. Values can be up to 64 KiB.
-
-    In a typed table, a key is a dict of its attributes, or the bare value, and a value is a dict.
-    """
-    return Store("table", name)
-
-
-def bucket(name):
-    """Return an object bucket."""
-    return Bucket("bucket", name)
+_module = Operations()
+invoke, ainvoke, submit, asubmit = _module.invoke, _module.ainvoke, _module.submit, _module.asubmit
+queue, topic, bus, stream, table, bucket = _module.queue, _module.topic, _module.bus, _module.stream, _module.table, _module.bucket

@@ -1,4 +1,4 @@
-"""Helpers for testing a handler without a node."""
+"""Helpers for testing a handler, or a program that calls one, without a node."""
 
 import json
 from base64 import b64encode
@@ -7,7 +7,10 @@ from contextlib import contextmanager
 from . import _host
 from ._context import Context, _current
 from ._errors import Conflict, NotFound
+from ._fake import Call, Cluster
 from ._host import Reply, encode
+
+__all__ = ["Call", "Cluster", "Platform", "call"]
 
 
 class _Fake:
@@ -40,13 +43,15 @@ def call(context=None, invoke=None, platform=None):
     platform is a fake for queues, tables and other resources. See Platform.
     """
     context = context or Context("test")
-    node, _host._node = _host._node, _Fake(invoke, platform)
+    outer = _host._fake
+    if invoke or platform or not isinstance(outer, Cluster):
+        _host._fake = _Fake(invoke, platform)
     token = _current.set(context)
     try:
         yield context
     finally:
         _current.reset(token)
-        _host._node = node
+        _host._fake = outer
 
 
 class Platform:
@@ -67,12 +72,17 @@ class Platform:
         self._revisions = dict.fromkeys(self.items, 1)
         self._last = 1
         self._parts = {}
+        self._described = {}  # The last write of each item has its metadata.
 
     def __call__(self, op, target, payload):
         """Handle one host call."""
         if op in ("send", "submit"):
             self.sent.append((target, bytes(payload)))
             return Reply(b"", "", {"covey-id": str(len(self.sent))})
+        if op == "progress":
+            return Reply()
+        if op not in ("get", "put", "delete", "list", "upload", "abort"):
+            raise RuntimeError(f"{op} {target}: a Platform does not serve it; use covey.testing.Cluster")
         if op == "list":
             return self._list(target)
         parts = self._parts.pop(payload.attributes.get("covey-upload"), b"")
@@ -85,6 +95,7 @@ class Platform:
             raise Conflict()
         if op == "put":
             self.items[target] = parts + bytes(payload)
+            self._described[target] = payload
             self._last += 1
             self._revisions[target] = self._last
         elif op == "delete":
@@ -93,7 +104,16 @@ class Platform:
         elif revision == 0:
             raise NotFound()
         attrs = {"covey-revision": str(self._revisions.get(target, 0))}
-        return Reply(self.items[target] if op == "get" else b"", "", attrs)
+        return self._get(target, payload.attributes, attrs) if op == "get" else Reply(b"", "", attrs)
+
+    def _get(self, target, options, attrs):
+        value = self.items[target]
+        if not target.startswith("bucket/"):
+            return Reply(value, "", attrs)
+        written = self._described.get(target, Reply())
+        attrs = {**written.attributes, **attrs, "covey-size": str(len(value))}
+        start = int(options.get("covey-offset", 0))
+        return Reply(value[start : start + int(options.get("covey-length", len(value)))], written.content_type, attrs)
 
     def _list(self, target):
         store = len("/".join(target.split("/", 2)[:2])) + 1

@@ -2,6 +2,9 @@ from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager
 
 from . import Context, Reply
+from ._fake import Call, Cluster
+
+__all__ = ["Call", "Cluster", "Platform", "call"]
 
 def call(
     context: Context | None = None,

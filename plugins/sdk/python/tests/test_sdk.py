@@ -1,9 +1,11 @@
 """Tests the SDK without a node, as a function's unit tests would use it."""
 
 import asyncio
+import datetime
 import json
 import logging
 import os
+import subprocess
 import sys
 import time
 import unittest
@@ -87,6 +89,47 @@ class InvokeTest(unittest.TestCase):
             reply = covey.invoke("other")
         self.assertEqual((reply, reply.text()), (b"chirp", "chirp"))
         self.assertEqual(reply.content_type, "text/plain; charset=utf-8")
+
+
+class ClusterTest(unittest.TestCase):
+    """The conformance suite in test/e2e compares the fake with a real cluster. This covers what only a fake has."""
+
+    def test_shows_each_calls_options(self):
+        with covey.testing.Cluster(["report"], ["queue/mail"]) as cluster:
+            client = covey.Client("unused.invalid", "token")
+            client.submit("report", {"month": 1}, group=7, priority="low", key="k", delay=datetime.timedelta(minutes=1), attributes={"a": 1})
+            covey.queue("mail").send("hello", dedup="d")
+        (call,), (message,) = cluster.calls, cluster.sent
+        self.assertEqual((call.target, call.payload, call.group, call.priority), ("report", {"month": 1}, "7", "low"))
+        self.assertEqual((call.key, call.delay, call.attributes, call.status), ("k", 60, {"a": "1"}, "waiting"))
+        self.assertEqual((message.target, message.payload, message.dedup), ("queue/mail", b"hello", "d"))
+
+    def test_runs_calls_and_those_that_they_submit(self):
+        async def countdown(n, context):
+            await covey.aprogress("working")
+            if n:
+                await covey.asubmit("countdown", n - 1)
+            return 1 / n
+
+        with covey.testing.Cluster({"countdown": countdown}) as cluster:
+            covey.submit("countdown", 2)
+            self.assertEqual(cluster.run(), 3)
+        self.assertEqual([call.status for call in cluster.calls], ["succeeded", "succeeded", "failed"])
+        self.assertEqual((cluster.calls[2].error.type, cluster.calls[2].progress), ("ZeroDivisionError", "working"))
+
+    def test_an_empty_condition_selects_nobody_elses_calls(self):
+        with covey.testing.Cluster(["report"]) as cluster:
+            covey.submit("report", group="acme")
+            for group in (None, ""):
+                with self.assertRaises(covey.Error):
+                    covey.select(function="report", group=group).cancel()
+        self.assertEqual(cluster.calls[0].status, "waiting")
+
+
+class ImportTest(unittest.TestCase):
+    def test_a_function_loads_no_client(self):
+        script = "import sys, covey; covey.wait, covey.progress; print(*sorted({'asyncio', 'ssl', 'typing', 'covey._remote'} & set(sys.modules)))"
+        self.assertEqual(subprocess.check_output([sys.executable, "-S", "-B", "-c", script]).strip(), b"")
 
 
 class LogTest(unittest.TestCase):

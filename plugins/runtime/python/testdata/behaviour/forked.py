@@ -21,7 +21,10 @@ def handler(event, context):
     """Wait until as many calls as the event says are running, and describe this worker."""
     if event["then"] == "hang":
         print("unfinished", end="")
-        time.sleep(3600)
+        try:
+            time.sleep(3600)
+        finally:
+            time.sleep(3600)  # Only a kill ends this.
     with open(os.path.join(event["folder"], context.request_id), "w"):
         pass
     while len(os.listdir(event["folder"])) < event["calls"]:

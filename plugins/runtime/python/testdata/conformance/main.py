@@ -52,7 +52,10 @@ def panic(event, context):
 
 def hang(event, context):
     while True:
-        time.sleep(60)
+        try:
+            time.sleep(60)
+        except covey.Interrupted:
+            pass
 
 
 def wait(event, context):

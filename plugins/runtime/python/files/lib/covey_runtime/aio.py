@@ -1,6 +1,7 @@
 """Async handlers: one event loop that reads the node's frames and runs every call as a task."""
 
 import asyncio
+import sys
 import time
 from _thread import get_ident, start_new_thread
 
@@ -72,7 +73,12 @@ class Tasks:
         try:
             if context._is_cancelled:
                 raise Cancelled()
-            frame = await settle(call, instance.handler(event(context, instance.raw), context), began)
+            work = settle(call, instance.handler(event(context, instance.raw), context), began)
+            if "django.db" in sys.modules:
+                from .django_support import with_own_connections
+
+                work = with_own_connections(work)
+            frame = await work
         except asyncio.CancelledError:
             frame = call.failed(Cancelled())
         except SystemExit as exc:

@@ -3,11 +3,12 @@
 import io
 import json
 import os
+import sys
 import threading
 import time
 from functools import lru_cache
 
-from covey import Cancelled, Context, Error
+from covey import Cancelled, Context, Error, Interrupted
 from covey._context import _current
 from covey._host import encode
 
@@ -42,7 +43,7 @@ def parse_context(head, body):
     c.attributes = dict(attributes)
     c._payload = body
     c._event = None
-    c._is_cancelled = False
+    c._is_abandoned = c._is_cancelled = False
     c._reply_content_type = ""
     c._reply_status = 0
     c._reply_attributes = None
@@ -109,7 +110,7 @@ def blocks(file):
 class Call:
     """A call in flight. Only the thread running the handler sends its frames."""
 
-    __slots__ = ("instance", "conn", "id", "context", "assembly", "stream", "on_cancel", "host_calls", "task")
+    __slots__ = ("instance", "conn", "id", "context", "assembly", "stream", "on_cancel", "host_calls", "task", "interruptible")
 
     def __init__(self, instance, conn, id_, context):
         self.instance = instance
@@ -122,6 +123,7 @@ class Call:
         self.on_cancel = None
         self.host_calls = None
         self.task = None  # set if the call shares an event loop
+        self.interruptible = False  # set while a plain handler runs, until it has learned of a cancellation
 
     def is_current(self):
         """Return whether the running code, which has this call's context, works for this call alone.
@@ -140,24 +142,31 @@ class Call:
             return False
 
     def cancel(self):
-        """Cancel the call. Runs on the reading thread."""
+        """Cancel the call, once. Runs on the reading thread, or on one whose host call has reached the deadline."""
+        if self.context._is_cancelled:
+            return
         self.context._cancel()
+        if self.on_cancel is not None:  # This comes first, or a task that a host call has woken would be cancelled in its cleanup.
+            self.on_cancel()
         if self.stream is not None:
             self.stream.wake()
         if self.host_calls:
             for host_call in list(self.host_calls):
                 host_call.fail(Cancelled())
-        if self.on_cancel is not None:
-            self.on_cancel()
+        if self.interruptible:
+            self.instance.interrupter.start(self)
 
     def run(self, handler, raw):
         """Run a synchronous handler and return the call's final frame."""
         began = time.perf_counter()
         context = self.context
         token = _current.set(context)
+        self.interruptible = True
         try:
             if context._is_cancelled:
                 raise Cancelled()
+            if "django.db" in sys.modules:
+                _release_connections()
             output = handler(event(context, raw), context)
             if type(output) in _PLAIN:
                 return self._respond_or_stream(output, began)
@@ -170,9 +179,14 @@ class Call:
             return self._respond_or_stream(output, began)
         except SystemExit:
             raise
+        except Interrupted:
+            return self.failed(Cancelled())
         except BaseException as exc:
             return self.failed(exc)
         finally:
+            self.interruptible = False
+            if "django.db" in sys.modules:
+                _release_connections()
             _current.reset(token)
 
     def _respond_or_stream(self, output, began):
@@ -241,6 +255,12 @@ class Call:
         return self.stream
 
 
+def _release_connections():
+    from .django_support import release_connections
+
+    release_connections()
+
+
 def stream_type(chunk):
     """Return the default content type of a stream that starts with chunk."""
     if isinstance(chunk, str):
@@ -298,6 +318,7 @@ class Stream:
             while self._credit <= 0 and not self._call.context._is_cancelled:
                 self._changed.wait()
             if self._call.context._is_cancelled:
+                self._call.interruptible = False
                 raise Cancelled()
             n = min(self._credit, want, wire.MAX_PAYLOAD)
             self._credit -= n

@@ -3,7 +3,7 @@
 import time
 from _thread import allocate_lock, get_ident
 
-from covey import Cancelled, Error, Reply
+from covey import Cancelled, Error, Reply, Timeout
 
 from . import failure, wire
 
@@ -11,10 +11,16 @@ from . import failure, wire
 class HostCall:
     """A pending host call. The first outcome wins."""
 
-    def __init__(self, notify, context):
+    def __init__(self, notify, context, options):
         call = None if context is None else context._running
-        self.call = call if call is not None and call.is_current() else None
+        # A handler may clean up after its call's end, until the node kills it.
+        applies = call is not None and call.is_current() and not context._is_cancelled and context.remaining() != 0
+        self.call = call if applies else None
         """The call whose deadline and cancellation apply, if any."""
+        self.options = [option for option in options if option[0] != "covey-timeout"]
+        self._until = None  # the end of the caller's own timeout
+        if len(self.options) < len(options):
+            self._until = time.monotonic() + int(dict(options)["covey-timeout"]) / 1000
         self.assembly = None
         self.head = b""
         self._notify = notify
@@ -23,7 +29,20 @@ class HostCall:
 
     def remaining(self):
         """Return the seconds until the deadline, or None if there is none."""
-        return None if self.call is None else self.call.context.remaining()
+        left = None if self.call is None else self.call.context.remaining()
+        if self._until is None:
+            return left
+        own = max(self._until - time.monotonic(), 0.001)
+        return own if left is None else min(left, own)
+
+    def expire(self):
+        """End the wait. At the call's deadline this cancels the call, so that the node's CANCEL does not disturb its cleanup."""
+        left = None if self.call is None else self.call.context.remaining()
+        if self._until is not None and (left is None or self._until < time.monotonic() + left):
+            self.fail(Timeout())
+            return
+        self.call.cancel()
+        self.fail(Cancelled())
 
     def respond(self, type_, head, body):
         """Complete the call with the node's reply."""
@@ -80,17 +99,24 @@ class Node:
         """Make a host call and block until it completes."""
         done = allocate_lock()
         done.acquire()
-        host_call = HostCall(done.release, context)
+        interrupter = self._instance.interrupter
+        if interrupter is not None:
+            interrupter.deliver()
+        host_call = HostCall(done.release, context, options)
         instance = self._watch()
         try:
-            id_ = self._open(host_call, op, target, body, content_type, context, options)
+            id_ = self._open(host_call, op, target, body, content_type, context)
             try:
                 remaining = host_call.remaining()
                 if not done.acquire(timeout=-1 if remaining is None else remaining):
-                    host_call.fail(Cancelled("deadline exceeded"))
+                    host_call.expire()
                 return host_call.result()
             finally:
                 self._close(host_call, id_)
+        except Cancelled:
+            if interrupter is not None:
+                interrupter.withdraw(host_call.call)
+            raise
         finally:
             instance.watch(False)
 
@@ -106,27 +132,30 @@ class Node:
                 done.set_result(None)
 
         thread = get_ident()
-        host_call = HostCall(lambda: end() if get_ident() == thread else loop.call_soon_threadsafe(end), context)
+        host_call = HostCall(lambda: end() if get_ident() == thread else loop.call_soon_threadsafe(end), context, options)
         instance = self._instance
         # The instance's loop reads replies itself. Other loops need the watcher.
         needs_watcher = loop is not instance.loop
         if needs_watcher:
             instance = self._watch()
         try:
-            id_ = self._open(host_call, op, target, body, content_type, context, options)
+            id_ = self._open(host_call, op, target, body, content_type, context)
+            # Before Python 3.12, wait_for would swallow a cancellation that arrives together with the reply.
+            remaining = host_call.remaining()
+            timer = None if remaining is None else loop.call_later(remaining, host_call.expire)
             try:
-                await asyncio.wait_for(done, host_call.remaining())
+                await done
                 return host_call.result()
-            except asyncio.TimeoutError:
-                raise Cancelled("deadline exceeded") from None
             finally:
+                if timer is not None:
+                    timer.cancel()
                 self._close(host_call, id_)
         finally:
             if needs_watcher:
                 instance.watch(False)
 
-    def _open(self, host_call, op, target, body, content_type, context, options):
-        instance = self._instance
+    def _open(self, host_call, op, target, body, content_type, context):
+        instance, options = self._instance, host_call.options
         request_id, call = "" if context is None else context.request_id, host_call.call
         if call is not None:
             if call.host_calls is None:

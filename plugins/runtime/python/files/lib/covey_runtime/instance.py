@@ -19,6 +19,7 @@ from collections import deque
 from . import failure, loader, wire
 from .call import Call, parse_context
 from .connection import Assembly, Connection
+from .interrupt import Interrupter
 
 AGENT = "covey-runtime-python/1"
 WINDOW = 1 << 20
@@ -42,6 +43,8 @@ class Instance:
         """The event loop of an async function. It does its own reading."""
         self.start_task = None
         """Starts a call on that loop, from any thread."""
+        self.interrupter = None
+        """Stops the plain handler of a call that is cancelled."""
         self.host_calls = {}
         self.max_output = 0
         self.drained = False
@@ -129,6 +132,7 @@ class Instance:
     def serve(self):
         """Run calls until the node drains the instance."""
         handler, raw, output = self.handler, self.raw, self.output
+        self.interrupter = Interrupter()
         modify, inner = self._watch_epoll.modify, self._epoll.fileno()
         with self._watch_lock:
             self._start_watcher()
@@ -305,7 +309,7 @@ class Instance:
         elif type_ == wire.CANCEL and flags & wire.NOTICE:
             call = conn.calls.get(id_)
             if call is not None:
-                call.context.cancelled.set()
+                call.context._abandon()
         elif type_ == wire.CANCEL:
             self._cancel(conn, id_)
         elif type_ == wire.INVOKE:

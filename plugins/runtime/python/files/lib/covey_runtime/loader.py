@@ -58,7 +58,7 @@ def load(setup):
     if "DEBUGPY_LISTEN_PORT" in os.environ:
         sys.path.append(setup.code + "/.covey-debugpy")
         importlib.import_module("covey_debug")
-    module = importlib.import_module(module_name)
+    module = _import(module_name, setup.code)
     if "COVEY_DURABLE" in os.environ:
         importlib.import_module("covey._hold").install()
     try:
@@ -71,6 +71,25 @@ def load(setup):
     if not _takes_two_arguments(handler):
         raise Error("BadHandler", f"{module_name}.{function} must take two arguments: (event, context)")
     return handler
+
+
+def _import(module_name, code):
+    """Import the function's module, and set Django up if the module needs that and has not done it."""
+    try:
+        module = importlib.import_module(module_name)
+    except Exception as err:
+        if "django" not in sys.modules or not _django().set_up_after(err, code):
+            raise
+        module = None
+    if "django" in sys.modules or "DJANGO_SETTINGS_MODULE" in os.environ:
+        _django().set_up_for_calls(code)
+    return module or importlib.import_module(module_name)
+
+
+def _django():
+    from . import django_support
+
+    return django_support
 
 
 def _takes_two_arguments(handler):

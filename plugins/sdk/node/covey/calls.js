@@ -1,0 +1,312 @@
+// What becomes of submitted calls: their status, their results, their groups. index.d.ts documents it.
+'use strict';
+
+const { setTimeout: sleep } = require('node:timers/promises');
+const { CoveyError } = require('./errors.js');
+const { decodeReply, parseText, within } = require('./invoke.js');
+const { ask, contentOf, optionsOf } = require('./platform.js');
+
+/**
+ * @typedef {object | undefined} Via A Client's cluster, or undefined for the module's functions.
+ * @typedef {Record<string, any>} Fields
+ * @typedef {{ app?: string, timeout?: number, signal?: AbortSignal, raw?: boolean }} Options
+ * @typedef {{ body: Uint8Array, contentType: string, options: [string, unknown][] }} Submission
+ */
+
+// The limits of one request with many calls.
+const maxCalls = 256;
+const maxBody = 32 << 10;
+const maxBytes = 256 << 10;
+// In milliseconds: the longest wait that a node serves, and the time that its answer may take.
+const maxWait = 30_000;
+const answerTime = 1000;
+/** @type {{ body: Buffer, contentType: string }} */
+const nothing = { body: Buffer.alloc(0), contentType: '' };
+
+/** @type {(value: unknown) => { body: Buffer, contentType: string }} */
+const asJSON = (value) => ({ body: Buffer.from(JSON.stringify(value)), contentType: 'application/json' });
+
+/** @type {(type: string, message: string) => CoveyError} */
+const platformError = (type, message) => new CoveyError(type, message, { platform: true });
+
+/** @type {(via: Via, op: string, target: string, content: typeof nothing, options?: unknown[][], signal?: AbortSignal) => Promise<Fields>} */
+const askJSON = async (via, op, target, content, options, signal) => parseText((await ask(via, op, target, content, options, signal)).body.toString());
+
+/** @type {(via: Via, name: string, payloads: Iterable<unknown>, options?: Fields) => Promise<string[]>} */
+async function submitAll(via, name, payloads, { each, attributes = {}, type, ...common } = {}) {
+	if (typeof payloads !== 'object' || payloads instanceof Uint8Array || !(Symbol.iterator in payloads)) {
+		throw new TypeError('payloads must be an array or another iterable; for one payload, use submit');
+	}
+	const calls = Array.from(payloads, (payload) => {
+		const options = { ...common, ...each?.(payload) };
+		return /** @type {Submission} */ ({ ...contentOf(payload, options), options: optionsOf(options).filter(([, value]) => (value ?? '') !== '') });
+	});
+	const shared = Object.entries({ ...attributes, type }).filter(([, value]) => value !== undefined).map(([key, value]) => [key, String(value)]);
+	checkAttributes(Object.fromEntries(shared));
+	/** @type {string[]} */
+	const ids = [];
+	const refusals = [];
+	try {
+		for (const batch of batches(calls)) {
+			if (batch[0].body.length > maxBody) {
+				ids.push((await ask(via, 'submit', name, batch[0], [...shared, ...batch[0].options])).metadata['covey-id']);
+				continue;
+			}
+			const fields = batch.map((call) => submission(call.body, call.contentType, Object.fromEntries(call.options)));
+			const answer = await askJSON(via, 'submit-all', name, asJSON({ attributes: Object.fromEntries(shared), calls: fields }));
+			ids.push(...answer.ids);
+			refusals.push(...answer.refused ?? []);
+		}
+		if (refusals.length > 0) {
+			throw platformError('InvalidRequest', `${refusals.length} of ${calls.length} calls were refused; the first is number ${ids.indexOf('')}: ${refusals[0].reason}`);
+		}
+	} catch (err) {
+		throw Object.assign(/** @type {Error} */ (err), { ids: calls.map((_, i) => ids[i] || undefined) });
+	}
+	return ids;
+}
+
+/**
+ * Refuses the attributes of a call that the API, which treats them as headers, would change or refuse.
+ * @param {Record<string, string>} attributes
+ */
+function checkAttributes(attributes) {
+	for (const [name, value] of Object.entries(attributes)) {
+		if (!/^[a-z0-9_.-]+$/.test(name) || /\p{Cc}/u.test(value)) {
+			throw platformError('InvalidRequest', `the attribute "${name}" needs a name in lower case, and a value without control characters`);
+		}
+	}
+}
+
+/**
+ * Splits calls into requests, in order. A large call is alone in its list.
+ * @param {Submission[]} calls
+ * @returns {Generator<Submission[]>}
+ */
+function* batches(calls) {
+	let batch = [];
+	let size = 0;
+	for (const call of calls) {
+		// Keys count too, so that the request's JSON stays within its own limit.
+		const cost = call.body.length > maxBody ? maxBytes : call.options.reduce((sum, [, value]) => sum + String(value).length, call.body.length + 1);
+		if (batch.length === maxCalls || (batch.length > 0 && size + cost > maxBytes)) {
+			yield batch;
+			batch = [];
+			size = 0;
+		}
+		batch.push(call);
+		size += cost;
+	}
+	if (batch.length > 0) {
+		yield batch;
+	}
+}
+
+/**
+ * Returns a call as the JSON of a request with many, given the options of its own request.
+ * @type {(body: Uint8Array, contentType: string, options: Fields) => Fields}
+ */
+function submission(body, contentType, options) {
+	const text = (/** @type {string} */ name) => options[`covey-${name}`]?.toString();
+	return {
+		body: Buffer.from(body).toString('base64'), content_type: contentType, group: text('group'), priority: text('priority'),
+		order_key: text('key'), dedup: text('dedup'), replace: text('replace') && true, delay_ms: text('delay') && Number(text('delay')),
+	};
+}
+
+/** @type {(via: Via, id: string, options?: Options) => Promise<Fields>} */
+async function status(via, id, { app } = {}) {
+	return statusOf(await askJSON(via, 'status', id, nothing, [['covey-app', app]]));
+}
+
+/**
+ * Gives the API's status JavaScript's names, and the fields that it leaves out.
+ * @type {(call: Fields) => Fields}
+ */
+function statusOf(call) {
+	const renamed = Object.entries(call).map(([name, value]) => [name.replace(/_(.)/g, (_, letter) => letter.toUpperCase()), value]);
+	return { group: '', priority: 'normal', ...Object.fromEntries(renamed) };
+}
+
+/** @type {(via: Via, id: string, options?: Options) => Promise<unknown>} */
+async function wait(via, id, options = {}) {
+	const call = await until((state) => !['waiting', 'running'].includes(state.status), via, 'status', id, options);
+	if (call.status === 'cancelled') {
+		throw new CoveyError('Cancelled', call.replaced_by ? `the call was replaced by ${call.replaced_by}` : 'the call was cancelled');
+	}
+	if (call.status === 'failed') {
+		if (call.error) {
+			throw functionError(call.error, { final: call.final });
+		}
+		throw call.http_status >= 300 ? statusError(call.http_status, Buffer.from(call.reason ?? '')) : platformError(call.error_type || 'Failed', call.reason);
+	}
+	const reply = await ask(via, 'result', id, nothing, [['covey-app', options.app]], options.signal);
+	if (call.started_execution) {
+		throw platformError('InvalidRequest', `the function is durable, so the call has only started ${reply.body}`);
+	}
+	if (call.http_status >= 300) {
+		throw statusError(call.http_status, reply.body);
+	}
+	return options.raw ? reply.body : decodeReply(reply);
+}
+
+/**
+ * Repeats a request that the node holds until its answer is done. After a first answer, this outlasts an outage.
+ * @type {(done: (state: Fields) => boolean, via: Via, op: string, target: string, options: Options) => Promise<Fields>}
+ */
+function until(done, via, op, target, { app, timeout = Infinity, signal }) {
+	const deadline = performance.now() + timeout;
+	return within(timeout < 0 ? timeout : timeout + answerTime, signal, async (/** @type {AbortSignal} */ both) => {
+		for (let answered = false; ;) {
+			const held = Math.ceil(Math.min(Math.max(deadline - performance.now(), 0), maxWait));
+			try {
+				const state = await askJSON(via, op, target, nothing, [['covey-app', app], ['covey-wait', held]], both);
+				if (done(state)) {
+					return state;
+				}
+				answered = true;
+			} catch (err) {
+				const isOutage = err instanceof CoveyError && (err.notStarted || err.type === 'OutcomeUnknown');
+				if (!answered || !isOutage) {
+					throw err;
+				}
+			}
+			if (performance.now() >= deadline) {
+				throw platformError('Timeout', `${target} has not ended within the timeout`);
+			}
+			await sleep(100); // A node that drains answers at once.
+			both.throwIfAborted();
+		}
+	});
+}
+
+/** @type {(via: Via, id: string, options?: Options) => Promise<boolean>} */
+async function cancel(via, id, { app } = {}) {
+	try {
+		await ask(via, 'cancel', id, nothing, [['covey-app', app]]);
+		return true;
+	} catch (err) {
+		if (err instanceof CoveyError && err.type === 'NotFound') { // It may also be that the answer to a first attempt was lost.
+			return (await status(via, id, { app })).status === 'cancelled';
+		}
+		throw err;
+	}
+}
+
+const conditionNames = new Map([
+	['function', 'function'], ['group', 'group'], ['status', 'status'], ['errorType', 'error_type'], ['since', 'since'], ['until', 'until'],
+]);
+
+class Selection {
+	#via;
+	#conditions;
+	#app;
+
+	/**
+	 * @param {Via} via
+	 * @param {Fields} conditions
+	 * @param {Options} options
+	 */
+	constructor(via, conditions, { app } = {}) {
+		this.#via = via;
+		this.#conditions = Object.entries(conditions);
+		this.#app = app;
+	}
+
+	/** @type {(op: string, after?: string) => Promise<Fields>} */
+	async #ask(op, after) {
+		/** @type {Fields} */
+		const selector = {};
+		// A misspelled or empty condition must not turn one customer's calls into everyone's.
+		for (const [name, value] of this.#conditions) {
+			const field = conditionNames.get(name);
+			if (field === undefined) {
+				throw new TypeError(`there is no condition ${name}`);
+			}
+			if ((value ?? '') !== '') {
+				selector[field] = value instanceof Date ? value.toISOString() : String(value);
+			} else if (op !== 'list-calls') {
+				throw platformError('InvalidRequest', `the condition ${name} is empty; give it a value, or leave it out`);
+			}
+		}
+		return askJSON(this.#via, op, '', asJSON(selector), [['covey-app', this.#app], ['covey-after', after]]);
+	}
+
+	async* list() {
+		let after;
+		do {
+			const page = await this.#ask('list-calls', after);
+			yield* page.items.map(statusOf);
+			after = page.next;
+		} while (after);
+	}
+
+	async cancel() {
+		return (await this.#ask('cancel-calls')).affected;
+	}
+
+	async redrive() {
+		return (await this.#ask('redrive-calls')).affected;
+	}
+}
+
+class Group extends Selection {
+	#via;
+	#name;
+	#app;
+
+	/**
+	 * @param {Via} via
+	 * @param {unknown} name
+	 * @param {Options} options
+	 */
+	constructor(via, name, { app } = {}) {
+		if ((name ?? '') === '') {
+			throw platformError('InvalidRequest', 'a group needs a name');
+		}
+		super(via, { group: name }, { app });
+		this.#via = via;
+		this.#name = String(name);
+		this.#app = app;
+	}
+
+	counts() {
+		return askJSON(this.#via, 'group', this.#name, nothing, [['covey-app', this.#app]]);
+	}
+
+	/** @param {Options} [options] */
+	wait(options) {
+		return until((counts) => counts.waiting + counts.running === 0, this.#via, 'group', this.#name, { ...options, app: this.#app });
+	}
+}
+
+/** @type {(client: Fields, name: string) => Record<string, (subject: unknown, options?: Options) => unknown>} */
+function newFunction(client, name) {
+	const app = /@([^:]+)/.exec(name)?.[1];
+	return {
+		invoke: (payload, options) => client.invoke(name, payload, options),
+		submit: (payload, options) => client.submit(name, payload, options),
+		submitAll: (payloads, options) => client.submitAll(name, payloads, options),
+		status: (id) => client.status(id, { app }),
+		wait: (id, options) => client.wait(id, { ...options, app }),
+		cancel: (id) => client.cancel(id, { app }),
+	};
+}
+
+/**
+ * Converts a function's error from the API's JSON.
+ * @type {(error: Fields, flags: { final?: boolean, unhandled?: boolean }) => CoveyError}
+ */
+function functionError(error, flags) {
+	return new CoveyError(error.errorType, error.errorMessage, { ...flags, remoteStack: error.stackTrace?.join('\n') });
+}
+
+/**
+ * Keeps a caller from taking the body of an error status for a result.
+ * @type {(code: number, body: Buffer) => CoveyError}
+ */
+function statusError(code, body) {
+	return new CoveyError(`HTTP${code}`, body.subarray(0, 8 << 10).toString());
+}
+
+module.exports = { Group, Selection, cancel, checkAttributes, functionError, newFunction, platformError, status, statusError, submission, submitAll, wait };

@@ -1,0 +1,407 @@
+// fakeCluster, which index.d.ts documents.
+'use strict';
+
+const { checkAttributes, platformError } = require('./calls.js');
+const { Context } = require('./context.js');
+const { CoveyError } = require('./errors.js');
+const { decode, encode } = require('./invoke.js');
+const { cut, withID, withJSON } = require('./remote.js');
+const shared = require('./shared.js');
+
+/**
+ * @typedef {import('./remote.js').Reply} Reply
+ * @typedef {Record<string, any>} Fields
+ * @typedef {(event: any, context: any) => unknown} Handler
+ * @typedef {{ body: Buffer, contentType: string, options: Fields }} Request
+ */
+
+const day = 24 * 3600 * 1000;
+const maxBody = 6 << 20; // the default of --max-body
+const priorities = ['high', 'normal', 'low'];
+const states = ['waiting', 'running', 'succeeded', 'failed', 'cancelled'];
+
+class FakeCluster {
+	/** @type {Fields[]} */
+	calls = [];
+	/** @type {Fields[]} */
+	invoked = [];
+	/** @type {Fields[]} */
+	sent = [];
+
+	#outer = shared.fake;
+	#handlers;
+	#sources;
+	#stores = new Stores();
+	/** @type {Map<string, { call: Fields, request: Request, accepted: Date, output?: Reply, ended?: Promise<void> }>} */
+	#records = new Map();
+	/** @type {Map<string, Fields>} */
+	#byDedup = new Map();
+
+	/** @param {{ functions?: Record<string, Handler> | string[], sources?: string[] }} options */
+	constructor({ functions = [], sources = [] } = {}) {
+		/** @type {Map<string, Handler | undefined>} */
+		this.#handlers = Array.isArray(functions) ? new Map(functions.map((name) => [name, undefined])) : new Map(Object.entries(functions));
+		this.#sources = new Set(sources);
+		shared.fake = this;
+	}
+
+	close() {
+		shared.fake = this.#outer;
+	}
+
+	run(limit = 10_000) {
+		return this.#runAll(() => true, limit);
+	}
+
+	/** @type {(context: any, op: string, target: string, body: Uint8Array, extras: import('./remote.js').Extras) => Promise<Reply>} */
+	async ask(context, op, target, body, { contentType = '', attributes = [] }) {
+		const request = { body: Buffer.from(body), contentType, options: Object.fromEntries(attributes) };
+		if ('covey-wait' in request.options) {
+			await this.#finish((call) => (op === 'status' ? call.id : call.group) === target);
+		}
+		if (op === 'submit' && !context) {
+			checkAttributes(withoutOptions(request.options));
+		}
+		switch (op) {
+		case 'invoke':
+			return this.#invoke(target, request);
+		case 'submit':
+		case 'send':
+			return withID(this.#accept(op, target, request).id);
+		case 'submit-all':
+			return withJSON(this.#submitAll(target, JSON.parse(request.body.toString())));
+		case 'progress':
+			return this.#progress(context, request.body);
+		case 'status':
+			return withJSON(this.#status(target));
+		case 'result':
+			return this.#find(target).output ?? withJSON(null);
+		case 'cancel':
+			if (this.#change([this.#find(target).call], ['waiting', 'running'], { status: 'cancelled' }) === 0) {
+				throw platformError('NotFound', `call ${target} has ended`);
+			}
+			return withJSON(null);
+		case 'group':
+			return withJSON(this.#counts(target));
+		case 'list-calls':
+			return withJSON({ items: this.#selected(request).map((call) => this.#status(call.id)) });
+		case 'cancel-calls':
+			demand(request.body.toString() !== '{}', 'the selector must not be empty');
+			return withJSON({ affected: this.#change(this.#selected(request), ['waiting', 'running'], { status: 'cancelled' }) });
+		case 'redrive-calls':
+			return withJSON({ affected: this.#change(this.#selected(request), ['failed'], { status: 'waiting', error: undefined, attempts: 0 }) });
+		}
+		this.#need(op, target.split('/', 2).join('/'));
+		return this.#stores.serve(op, target, request);
+	}
+
+	/** @type {(op: string, target: string) => void} */
+	#need(op, target) {
+		const isCall = op === 'invoke' || op === 'submit';
+		demand(!isCall || !target.includes('/'), 'a name cannot contain a slash; for another app, write NAME@APP');
+		if (!(isCall ? this.#handlers.has(functionOf(target)) : this.#sources.has(target))) {
+			throw platformError('NotFound', `the test's cluster has no ${target}`);
+		}
+	}
+
+	/** @type {(target: string, request: Request) => Fields} */
+	#record(target, request) {
+		const { options } = request;
+		const call = {
+			id: `call-${this.#records.size + 1}`, target, payload: payloadOf(request),
+			group: options['covey-group'] || undefined, priority: options['covey-priority'] || 'normal', key: options['covey-key'] || undefined,
+			dedup: options['covey-dedup'] || undefined, replace: 'covey-replace' in options, delay: Number(options['covey-delay'] ?? 0),
+			attributes: withoutOptions(options), status: 'waiting', attempts: 0,
+		};
+		checkOptions(call);
+		this.#records.set(call.id, { call, request, accepted: new Date() });
+		return call;
+	}
+
+	/** @type {(target: string, request: Request) => Promise<Reply>} */
+	async #invoke(target, request) {
+		this.#need('invoke', target);
+		limit('the payload', request.body.length, maxBody);
+		const call = this.#record(target, request);
+		this.invoked.push(call);
+		await this.#execute(call);
+		const { output } = this.#find(call.id);
+		if (call.error || !output) {
+			throw call.error;
+		}
+		return output;
+	}
+
+	/** @type {(op: string, target: string, request: Request) => Fields} */
+	#accept(op, target, request) {
+		this.#need(op, target);
+		const call = this.#record(target, request);
+		if (op === 'send') {
+			limit('the payload', request.body.length, maxBody);
+			const isPlain = !(call.group || call.replace || call.delay) && call.priority === 'normal';
+			demand(isPlain || target.startsWith('queue/'), 'only a queue takes a delay, a group, a priority or replace');
+		}
+		if (call.dedup) {
+			const scope = `${functionOf(target)}:${call.dedup}`;
+			const earlier = this.#byDedup.get(scope);
+			if (earlier && !call.replace) {
+				return earlier;
+			}
+			this.#change(earlier ? [earlier] : [], ['waiting'], { status: 'cancelled', replacedBy: call.id });
+			this.#byDedup.set(scope, call);
+		}
+		(op === 'send' ? this.sent : this.calls).push(call);
+		return call;
+	}
+
+	/** @type {(target: string, together: Fields) => Fields} */
+	#submitAll(target, { attributes, calls }) {
+		this.#need('submit', target);
+		/** @type {Fields[]} */
+		const refused = [];
+		const ids = /** @type {Fields[]} */ (calls).map(({ body, content_type: contentType, order_key: key, delay_ms: delay, ...rest }) => {
+			const options = Object.fromEntries(Object.entries({ ...rest, key, delay }).map(([name, value]) => [`covey-${name}`, value]));
+			try {
+				return this.#accept('submit', target, { body: Buffer.from(body, 'base64'), contentType, options: { ...attributes, ...options } }).id;
+			} catch (err) {
+				refused.push({ reason: /** @type {Error} */ (err).message });
+				return '';
+			}
+		});
+		return { ids, refused };
+	}
+
+	/** @type {(context: any, body: Buffer) => Reply} */
+	#progress(context, body) {
+		if (!context) {
+			throw new Error('only a handler can report progress');
+		}
+		limit('the progress', body.length, 4 << 10);
+		Object.assign(this.#records.get(context.requestId)?.call ?? {}, { progress: JSON.parse(body.toString()) });
+		return withJSON(null);
+	}
+
+	/** @param {string} id */
+	#find(id) {
+		const record = this.#records.get(id);
+		if (!record) {
+			throw platformError('NotFound', `there is no call ${id}`);
+		}
+		return record;
+	}
+
+	/** @type {(id: string) => Fields} */
+	#status(id) {
+		const { call: { target, status, attempts, group, priority, progress, replacedBy, error }, accepted } = this.#find(id);
+		return {
+			id, function: functionOf(target), status, attempts, group, priority, progress, accepted, replaced_by: replacedBy, error_type: error?.type, final: error?.final,
+			error: error && { errorType: error.type, errorMessage: error.message, stackTrace: error.remoteStack.split('\n') },
+		};
+	}
+
+	/** @type {(group: string) => Fields} */
+	#counts(group) {
+		checkOptions({ target: '', group, priority: 'normal', delay: 0 });
+		const own = this.calls.filter((call) => call.group === group);
+		return { group, total: own.length, ...Object.fromEntries(states.map((state) => [state, own.filter((call) => call.status === state).length])) };
+	}
+
+	/** @type {(request: Request) => Fields[]} */
+	#selected({ body }) {
+		const { since, until, ...equal } = JSON.parse(body.toString());
+		demand(states.includes(equal.status ?? 'waiting'), `a status is one of ${states.join(', ')}`);
+		return this.calls.filter((call) => {
+			const status = this.#status(call.id);
+			const isTimely = !(status.accepted < new Date(since) || status.accepted >= new Date(until));
+			return isTimely && Object.entries(equal).every(([name, value]) => status[name] === value);
+		});
+	}
+
+	/**
+	 * Changes those calls that are in one of some states, and returns how many.
+	 * @type {(calls: Fields[], from: string[], fields: Fields) => number}
+	 */
+	#change(calls, from, fields) {
+		return calls.filter((call) => from.includes(call.status)).map((call) => Object.assign(call, fields)).length;
+	}
+
+	/**
+	 * Runs the wanted calls and those that their keys put first. Then it waits for those that have begun elsewhere.
+	 * @param {(call: Fields) => boolean} wanted
+	 */
+	async #finish(wanted) {
+		const last = new Map(this.calls.map((call, i) => [wanted(call) && laneOf(call), i]));
+		const earlier = new Set(this.calls.filter((call, i) => i < (last.get(laneOf(call)) ?? 0)));
+		await this.#runAll((call) => wanted(call) || earlier.has(call), 10_000);
+		await Promise.all(this.calls.filter((call) => wanted(call) && call.status === 'running').map((call) => this.#find(call.id).ended));
+	}
+
+	/** @type {(wanted: (call: Fields) => boolean, most: number) => Promise<number>} */
+	async #runAll(wanted, most) {
+		let count = 0;
+		for (let due = this.#due(wanted); due.length > 0 && count < most; due = this.#due(wanted)) {
+			for (const call of due) {
+				if (call.status === 'waiting' && count < most) {
+					count++;
+					await this.#execute(call);
+				}
+			}
+		}
+		return count;
+	}
+
+	/**
+	 * Returns the waiting calls that no earlier one of their key holds up, by delay and then by priority.
+	 * @type {(wanted: (call: Fields) => boolean) => Fields[]}
+	 */
+	#due(wanted) {
+		const heads = new Map();
+		for (const call of this.calls) {
+			if (['waiting', 'running'].includes(call.status) && !heads.has(laneOf(call))) {
+				heads.set(laneOf(call), call);
+			}
+		}
+		const due = [...heads.values()].filter((call) => call.status === 'waiting' && wanted(call));
+		return due.sort((a, b) => a.delay - b.delay || priorities.indexOf(a.priority) - priorities.indexOf(b.priority));
+	}
+
+	/** @type {(call: Fields) => Promise<void>} */
+	#execute(call) {
+		const record = this.#find(call.id);
+		const handler = this.#handlers.get(functionOf(call.target));
+		if (!handler) {
+			throw new Error(`the test runs a call of ${call.target}, but has given fakeCluster no handler for it`);
+		}
+		call.status = 'running';
+		call.attempts++;
+		record.ended = answer(call, record.request, handler).then((output) => {
+			record.output = output;
+			this.#change([call], ['running'], { status: 'succeeded' });
+		}, (err) => {
+			this.#change([call], ['running'], { status: 'failed', error: asReported(err) });
+		});
+		return record.ended;
+	}
+}
+
+/** Tables and buckets in memory. */
+class Stores {
+	/** @type {Map<string, Request & { revision: number, modified: number }>} */
+	#items = new Map();
+	/** @type {Map<string, Buffer[]>} */
+	#uploads = new Map();
+	#last = 0;
+
+	/** @type {(op: string, target: string, request: Request) => Reply} */
+	serve(op, target, request) {
+		const { options } = request;
+		const key = cut(cut(target, '/')[1], '/')[1];
+		const isTable = target.startsWith('table/');
+		if (op === 'list') {
+			const found = [...this.#items].filter(([name]) => name.startsWith(target)).sort(([a], [b]) => Buffer.from(a).compare(Buffer.from(b)));
+			return withJSON({ items: found.map(([name, { body, revision, modified }]) => (
+				{ key: name.slice(target.length - key.length), revision, modified, size: body.length, value: isTable ? body.toString('base64') : '' })) });
+		}
+		demand(key !== '' && Buffer.byteLength(key) <= 1024 && !key.includes('\0'), 'a key must have 1 to 1024 bytes, and no NUL');
+		limit('the value', request.body.length, isTable ? 64 << 10 : maxBody);
+		const parts = [...this.#uploads.get(options['covey-upload']) ?? [], request.body];
+		this.#uploads.delete(options['covey-upload']);
+		if (op === 'upload') {
+			const upload = String(++this.#last);
+			this.#uploads.set(upload, parts);
+			return { body: Buffer.alloc(0), attributes: [['covey-upload', upload]] };
+		}
+		const item = this.#items.get(target);
+		if (op !== 'abort' && 'covey-revision' in options && Number(options['covey-revision']) !== (item?.revision ?? 0)) {
+			throw platformError('Conflict', 'the item was modified concurrently');
+		}
+		if (op === 'get') {
+			if (!item) {
+				throw platformError('NotFound', `there is no ${target}`);
+			}
+			const start = Number(options['covey-offset'] ?? 0);
+			const described = { ...!isTable && withoutOptions(item.options), 'covey-revision': item.revision, 'covey-modified': item.modified, 'covey-size': item.body.length };
+			return {
+				body: item.body.subarray(start, start + Number(options['covey-length'] ?? Infinity)), contentType: isTable ? '' : item.contentType,
+				attributes: Object.entries(described).map(([name, value]) => [name, String(value)]),
+			};
+		}
+		if (op === 'put') {
+			this.#items.set(target, { ...request, body: Buffer.concat(parts), revision: ++this.#last, modified: Date.now() });
+		} else if (op === 'delete') {
+			this.#items.delete(target);
+		}
+		return { body: Buffer.alloc(0), attributes: [['covey-revision', String(this.#last)]] };
+	}
+}
+
+/** @type {(target: string) => string} */
+const functionOf = (target) => cut(target, ':')[0];
+/**
+ * Calls with the same lane run in order.
+ * @type {(call: Fields) => string}
+ */
+const laneOf = (call) => call.key ? `${functionOf(call.target)}:${call.key}` : call.id;
+/** @type {(options: Fields) => Fields} */
+const withoutOptions = (options) => Object.fromEntries(Object.entries(options).filter(([name]) => !name.startsWith('covey-')));
+/** @type {(request: Request) => unknown} */
+const payloadOf = ({ body, contentType }) => body.length === 0 && !contentType.startsWith('text/') ? {} : decode(body, contentType);
+
+/** @type {(call: Fields, request: Request, handler: Handler) => Promise<Reply>} */
+async function answer(call, request, handler) {
+	const context = new Context({ requestId: call.id, function: call.target, contentType: request.contentType, attributes: call.attributes, payload: request.body });
+	const result = await shared.storage.run(context, () => handler(payloadOf(request), context));
+	let output;
+	try {
+		output = encode(result);
+	} catch (err) {
+		throw new CoveyError('BadResult', `the handler's result cannot be encoded: ${/** @type {Error} */ (err).message}`, { final: true });
+	}
+	const body = Buffer.from(output.body);
+	if (context.response.status >= 300) {
+		throw new CoveyError(`HTTP${context.response.status}`, body.toString());
+	}
+	return { body, contentType: context.response.contentType || output.contentType };
+}
+
+/**
+ * Returns what the caller of a handler sees of its error.
+ * @type {(err: any) => CoveyError}
+ */
+function asReported(err) {
+	if (err instanceof CoveyError) {
+		return new CoveyError(err.type, err.message, { final: err.final, retryAfterMs: err.retryAfterMs, cause: err });
+	}
+	const type = [err?.name, err?.constructor?.name, err?.code].find((name) => typeof name === 'string' && name !== 'Error') ?? 'Error';
+	return new CoveyError(type, String(err?.message ?? err), { unhandled: true, remoteStack: err?.stack, cause: err });
+}
+
+/**
+ * Refuses what wire.CallOptions.Validate does. The conformance suite compares the two.
+ * @param {Fields} call
+ */
+function checkOptions({ target, group = 'none', priority, key = '', dedup = '', replace, delay }) {
+	demand(Buffer.byteLength(group) <= 256, "a group's name can have at most 256 bytes");
+	demand(!/^\.\.?$|^ | $|\p{Cc}/u.test(group), `a group cannot have the name ${JSON.stringify(group)}`);
+	demand(priorities.includes(priority), `the priority must be high, normal or low, not ${priority}`);
+	demand(Math.max(Buffer.byteLength(key), Buffer.byteLength(dedup)) <= 4096, 'key and dedup can have at most 4096 bytes');
+	demand(!replace || dedup !== '', 'replace needs dedup, which says what to replace');
+	const days = /:\d+$/.test(target) ? 7 : 366;
+	demand(delay <= days * day, `the delay can be at most ${days} days`);
+}
+
+/** @type {(condition: boolean, message: string) => void} */
+function demand(condition, message) {
+	if (!condition) {
+		throw platformError('InvalidRequest', message);
+	}
+}
+
+/** @type {(what: string, size: number, most: number) => void} */
+function limit(what, size, most) {
+	if (size > most) {
+		throw platformError('TooLarge', `${what} has ${size} bytes; the limit is ${most}`);
+	}
+}
+
+module.exports = { FakeCluster };

@@ -1,0 +1,229 @@
+// Serves the SDK's operations outside a function, by turning each into a request to the HTTP API.
+'use strict';
+
+const { checkAttributes, platformError, statusError, submission } = require('./calls.js');
+const { find } = require('./settings.js');
+const { Transport, newID, quick, slow } = require('./transport.js');
+
+/**
+ * @typedef {import('./transport.js').Request} Request
+ * @typedef {Record<string, any>} Fields
+ * @typedef {{ body: Buffer, contentType?: string, attributes?: [string, string][] }} Reply
+ * @typedef {{ contentType?: string, attributes?: [string, string][], signal?: AbortSignal }} Extras
+ */
+
+const optionHeaders = new Map([
+	['covey-group', 'X-Covey-Group'], ['covey-priority', 'X-Covey-Priority'], ['covey-key', 'X-Covey-Order-Key'],
+	['covey-dedup', 'Idempotency-Key'], ['covey-replace', 'X-Covey-Replace'], ['covey-delay', 'X-Covey-Delay-Ms'],
+]);
+// What a header carries unchanged.
+const headerName = /^[a-z0-9-]+$/;
+const headerValue = /^(?! )[^\p{Cc}\p{Cs}]*(?<! )$/u;
+
+/**
+ * Clients with equal settings share their connections, and what they know about the nodes.
+ * @type {Map<string, Transport>}
+ */
+const transports = new Map();
+
+/** An app of a cluster. It reads its settings when it is first used, so that a module can create it and a test can fake it. */
+class Remote {
+	#given;
+	/** @type {Transport | undefined} */
+	#transport;
+
+	/** @param {import('./settings.js').Given} given */
+	constructor(given) {
+		this.#given = given;
+	}
+
+	/** @type {(context: unknown, op: string, target: string, body: Uint8Array, extras: Extras) => Promise<Reply>} */
+	async ask(_, op, target, body, extras) {
+		if (op === 'progress') {
+			throw new Error('only a handler can report progress; in a test, see fakeCluster');
+		}
+		if (this.#transport === undefined) {
+			let settings;
+			try {
+				settings = find(this.#given);
+			} catch (err) {
+				throw platformError('NotConfigured', `${op} ${target}: ${/** @type {Error} */ (err).message}`);
+			}
+			const key = JSON.stringify(settings);
+			this.#transport = transports.get(key) ?? new Transport(settings);
+			transports.set(key, this.#transport);
+		}
+		// The caller may change its buffer while a request still has it, as an upload does.
+		return new Operation(this.#transport, this.#given.app || process.env.COVEY_APP || 'default', target, Buffer.from(body), extras).run(op);
+	}
+}
+
+class Operation {
+	/**
+	 * @param {Transport} transport
+	 * @param {string} app
+	 * @param {string} target
+	 * @param {Buffer} body
+	 * @param {Extras} extras
+	 */
+	constructor(transport, app, target, body, { contentType = '', attributes = [], signal }) {
+		const { 'covey-app': otherApp, ...options } = Object.fromEntries(attributes);
+		this.perform = (/** @type {Request} */ request) => transport.perform(request, signal);
+		this.app = otherApp || app;
+		this.target = target;
+		this.body = body;
+		this.contentType = contentType;
+		this.options = options;
+		this.attributes = Object.fromEntries(Object.entries(options).filter(([name]) => !optionHeaders.has(name)));
+	}
+
+	/** @type {(op: string) => Promise<Reply>} */
+	async run(op) {
+		const document = () => JSON.parse(this.body.toString());
+		switch (op) {
+		case 'invoke':
+			return this.invoke();
+		case 'submit':
+			return withID(await this.submit());
+		case 'submit-all':
+			return withJSON(await this.submitTogether(document()));
+		case 'send':
+			return withID(await this.send());
+		case 'status':
+			return this.watch('invocations');
+		case 'group':
+			return this.watch('groups');
+		case 'result':
+			return withContent(await this.perform({ method: 'GET', path: this.path(['invocations', this.target, 'result']), repeat: 'reads', seconds: slow }));
+		case 'cancel':
+			return this.perform({ method: 'DELETE', path: this.path(['invocations', this.target]), repeat: 'safe' });
+		case 'list-calls':
+			return this.perform({ method: 'GET', path: this.path(['invocations'], { ...document(), marker: this.options['covey-after'] }), repeat: 'reads' });
+		case 'cancel-calls':
+			return withJSON(await this.post(['invocations', 'cancel'], document(), { repeat: 'safe', seconds: slow }));
+		case 'redrive-calls': // A repeat would also redrive the calls that have failed again meanwhile.
+			return withJSON(await this.post(['invocations', 'redrive'], document(), { repeat: 'never', seconds: slow }));
+		}
+		return this.item(op);
+	}
+
+	/** @type {(segments: string[], query?: Fields) => string} */
+	path(segments, query = {}) {
+		const all = [this.app, ...segments];
+		const bad = all.find((segment) => ['', '.', '..'].includes(segment) || /\p{Cs}/u.test(segment));
+		if (bad !== undefined) {
+			throw platformError('InvalidRequest', `${JSON.stringify(bad)} is not a valid name`);
+		}
+		const text = new URLSearchParams(Object.entries(query).filter(([, value]) => value)).toString();
+		return `/v1/apps/${all.map(encodeURIComponent).join('/')}${text && `?${text}`}`;
+	}
+
+	/** @type {(segments: string[], value: unknown, how: Pick<Request, 'repeat' | 'seconds'>) => Promise<Fields>} */
+	async post(segments, value, how) {
+		const content = { headers: { 'Content-Type': 'application/json' }, body: Buffer.from(JSON.stringify(value)) };
+		return JSON.parse((await this.perform({ method: 'POST', path: this.path(segments), ...content, ...how })).body.toString());
+	}
+
+	/**
+	 * Returns the NAME of NAME[@APP], and switches to that app.
+	 * @type {(text: string) => string}
+	 */
+	name(text) {
+		if (text.includes('/')) {
+			throw platformError('InvalidRequest', 'a name cannot contain a slash; for another app, write NAME@APP');
+		}
+		const [name, app] = cut(text, '@');
+		this.app = app || this.app;
+		return name;
+	}
+
+	/** @type {(headers: Record<string, string>, how: Pick<Request, 'repeat' | 'seconds' | 'lane'>) => Promise<import('./endpoint.js').Response>} */
+	call(headers, how) {
+		if (!headerValue.test(this.contentType)) {
+			throw platformError('InvalidRequest', `${JSON.stringify(this.contentType)} is not a content type`);
+		}
+		const [name, qualifier] = cut(this.target, ':');
+		const path = this.path(['functions', this.name(name), 'invocations'], { qualifier });
+		return this.perform({ method: 'POST', path, headers: { ...headers, ...this.contentType && { 'Content-Type': this.contentType } }, body: this.body, ...how });
+	}
+
+	async invoke() {
+		const response = await this.call({}, { repeat: 'ask', seconds: slow, lane: 'invoke' });
+		if (response.status >= 300) {
+			throw statusError(response.status, response.body);
+		}
+		return withContent(response);
+	}
+
+	/** @returns {Promise<string>} */
+	async submit() {
+		checkAttributes(this.attributes);
+		const options = Object.entries(this.options);
+		if (Object.keys(this.attributes).every((name) => headerName.test(name)) && options.every(([, value]) => headerValue.test(value))) {
+			const headers = Object.fromEntries(options.map(([name, value]) => [optionHeaders.get(name) ?? `X-Covey-Attribute-${name}`, value]));
+			return JSON.parse((await this.call({ ...headers, 'X-Covey-Async': 'true' }, { repeat: 'safe' })).body.toString()).id;
+		}
+		// The request for many calls is JSON, which holds any key. Some proxies also drop headers with underscores.
+		const answer = await this.submitTogether({ attributes: this.attributes, calls: [submission(this.body, this.contentType, this.options)] });
+		if (answer.refused) {
+			throw platformError('InvalidRequest', answer.refused[0].reason);
+		}
+		return answer.ids[0];
+	}
+
+	/** @type {(request: Fields) => Promise<Fields>} */
+	async submitTogether(request) {
+		const [name, qualifier] = cut(this.target, ':');
+		const calls = /** @type {Fields[]} */ (request.calls).map((call) => ({ ...call, id: newID() }));
+		const answer = await this.post(['functions', this.name(name), 'submissions'], { ...request, key: newID(), qualifier, calls }, { repeat: 'safe' });
+		const changed = new Map([...answer.refused ?? [], ...answer.duplicates ?? []].map((call) => [call.id, call.original ?? '']));
+		return { ...answer, ids: calls.map(({ id }) => changed.get(id) ?? id) };
+	}
+
+	/** @returns {Promise<string>} */
+	async send() {
+		const [kind, name] = cut(this.target, '/');
+		const { body: bytes, order_key: key, ...rest } = submission(this.body, this.contentType, this.options);
+		const events = [{ ...rest, bytes, key, attributes: this.attributes }];
+		return (await this.post(['sources', kind, this.name(name), 'events', 'batch'], { events }, { repeat: 'publishes' })).items[0].id;
+	}
+
+	/** @type {(collection: string) => Promise<Reply>} */
+	watch(collection) {
+		const wait = Number(this.options['covey-wait'] ?? 0);
+		const path = this.path([collection, this.target], { wait: wait && `${wait}ms` });
+		return this.perform({ method: 'GET', path, repeat: 'reads', seconds: quick + wait / 1000, lane: wait ? 'wait' : 'quick' });
+	}
+
+	/**
+	 * Serves an operation on a table or a bucket. The node runs it just as it does for a function.
+	 * @type {(op: string) => Promise<Reply>}
+	 */
+	async item(op) {
+		const [kind, rest] = cut(this.target, '/');
+		const [name, key] = cut(rest, '/');
+		const path = this.path(['stores', kind, this.name(name), op], { key, options: new URLSearchParams(this.options).toString(), type: this.contentType });
+		// A repeat would not meet its own condition, or find the upload that it has completed.
+		const once = op !== 'upload' && ('covey-revision' in this.options || 'covey-upload' in this.options);
+		const { body, headers } = await this.perform(op === 'get' || op === 'list' ?
+			{ method: 'GET', path, repeat: 'reads', seconds: kind === 'bucket' ? slow : quick } :
+			{ method: 'POST', path, body: this.body, repeat: once ? 'never' : 'safe' });
+		const attributes = new URLSearchParams(headers['x-covey-reply']);
+		return { body, contentType: attributes.get('covey-content-type') ?? '', attributes: [...attributes] };
+	}
+}
+
+/** @type {(text: string, separator: string) => [string, string]} */
+function cut(text, separator) {
+	const at = text.indexOf(separator);
+	return at < 0 ? [text, ''] : [text.slice(0, at), text.slice(at + 1)];
+}
+
+/** @type {(id: string) => Reply} */
+const withID = (id) => ({ body: Buffer.alloc(0), attributes: [['covey-id', id]] });
+/** @type {(value: unknown) => Reply} */
+const withJSON = (value) => ({ body: Buffer.from(JSON.stringify(value)) });
+/** @type {(response: import('./endpoint.js').Response) => Reply} */
+const withContent = ({ body, headers }) => ({ body, contentType: headers['content-type'] ?? '' });
+
+module.exports = { Remote, cut, fromEnvironment: new Remote({}), withID, withJSON };

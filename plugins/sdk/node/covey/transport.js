@@ -1,0 +1,235 @@
+// Brings a request to a node that answers, and repeats it where that is safe. Every request outside a function passes here.
+// The rules are those of Go's client, in node/client/send.go.
+'use strict';
+
+const { randomBytes } = require('node:crypto');
+const { setTimeout: sleep } = require('node:timers/promises');
+const { functionError, platformError } = require('./calls.js');
+const { Endpoint, Untrusted, confirmAbove } = require('./endpoint.js');
+const { CoveyError } = require('./errors.js');
+
+/**
+ * @typedef {import('./endpoint.js').Exchange} Exchange
+ * @typedef {import('./endpoint.js').Response} Response
+ *
+ * @typedef {object} Request It may take several attempts. They share an id, by which the cluster recognizes a repeat.
+ * @property {string} method
+ * @property {string} path
+ * @property {Record<string, string>} [headers]
+ * @property {Uint8Array} [body]
+ * @property {'reads' | 'safe' | 'publishes' | 'ask' | 'never'} repeat What to do once an attempt may have run: "reads" and "safe" repeat it,
+ * "ask" lets the node decide, and "never" fails. "publishes" is "safe", but even a refusal of the repeat says nothing about the first attempt.
+ * @property {number} [seconds] The limit of one attempt.
+ * @property {Exchange['lane']} [lane]
+ *
+ * @typedef {{ code: string, detail: string, resend: string, retryAfterMs?: number, error?: object, unhandled?: boolean }} Problem
+ */
+
+const maxAttempts = 10;
+const [minBackoff, maxBackoff] = [50, 2000];
+// A request that has waited for a second makes the client probe its node. After `suspect` seconds without any answer, requests
+// that can do so move to another node. The others give up after `silent`, which outlasts an election.
+const [suspect, silent] = [3, 10];
+// Behind a load balancer, another node may answer the probes for a frozen one. So every attempt has a limit of its own.
+const [quick, slow] = [15, 3600];
+/**
+ * The types that the API's codes have in a function.
+ * @type {Record<string, string>}
+ */
+const errorTypes = {
+	bad_request: 'InvalidRequest', async_only: 'InvalidRequest', not_found: 'NotFound', conflict: 'Conflict', precondition_failed: 'Conflict',
+	unauthenticated: 'AccessDenied', denied: 'AccessDenied', tls_required: 'AccessDenied', too_large: 'TooLarge', limit: 'QuotaExceeded', timeout: 'Timeout',
+};
+
+/**
+ * Returns a ULID.
+ * @returns {string}
+ */
+function newID() {
+	const number = BigInt(Date.now()) << 80n | BigInt(`0x${randomBytes(10).toString('hex')}`);
+	return number.toString(32).padStart(26, '0').replace(/./g, (digit) => '0123456789ABCDEFGHJKMNPQRSTVWXYZ'[parseInt(digit, 32)]);
+}
+
+/** The nodes of one cluster. */
+class Transport {
+	#nodes;
+	#token;
+	#turn = Math.floor(Math.random() * 1000);
+
+	/** @param {import('./settings.js').Settings} settings */
+	constructor(settings) {
+		const { addresses, fallbacks } = settings;
+		this.#nodes = Array.from(new Set([...addresses, ...fallbacks]), (base) => new Endpoint(base, !addresses.includes(base), settings));
+		this.#token = settings.token;
+	}
+
+	/**
+	 * Resolves to a node's response, or rejects with the error that a function would get.
+	 * @type {(request: Request, signal?: AbortSignal) => Promise<Response>}
+	 */
+	async perform(request, signal) {
+		const id = newID();
+		/** @type {Endpoint[]} */
+		let tried = []; // in this round over all nodes
+		let lost = ''; // why an earlier attempt may have run
+		for (let attempt = 1; ; attempt++) {
+			signal?.throwIfAborted();
+			const node = this.#pick(tried);
+			tried = tried.length + 1 === this.#nodes.length ? [] : [...tried, node];
+			const resend = lost && request.repeat === 'ask' && { 'X-Covey-Resend': 'unknown' };
+			const headers = { ...request.headers, ...resend, 'X-Covey-Request-Id': id, Authorization: `Bearer ${this.#token}` };
+			/** @type {Exchange} */
+			const exchange = { ...request, headers, lane: request.lane ?? 'quick' };
+			/** @type {Problem | undefined} */
+			let problem;
+			try {
+				const response = await this.#attempt(node, exchange, request, signal);
+				problem = problemOf(response, node.base, request);
+				if (problem === undefined) {
+					return response;
+				}
+			} catch (err) {
+				signal?.throwIfAborted();
+				node.failed = performance.now();
+				const detail = `${node.base}: ${err instanceof Error && err.message || err}`;
+				problem = { code: err instanceof Untrusted ? 'untrusted' : 'unavailable', detail, resend: exchange.sent ? 'if_idempotent' : 'safe' };
+			}
+			if (problem.resend === 'if_idempotent' && request.repeat !== 'reads') {
+				lost ||= problem.detail;
+			}
+			let pause = problem.retryAfterMs ?? 0;
+			if (problem.code === 'draining' && this.#nodes.length > 1) {
+				node.failed = performance.now();
+				pause = 0;
+			}
+			const rounds = Math.floor(attempt / this.#nodes.length);
+			// A node without a quorum has already waited for an election, so only the others are worth trying.
+			const hopeless = problem.resend === 'no' || (rounds > 0 && ['no_quorum', 'untrusted'].includes(problem.code));
+			const unsafe = lost !== '' && request.repeat === 'never';
+			if (hopeless || unsafe || attempt >= Math.max(maxAttempts, this.#nodes.length)) {
+				const settled = problem.resend === 'no' && problem.code !== 'not_idempotent' && request.repeat !== 'publishes';
+				throw lost && !settled ? platformError('OutcomeUnknown', `request ${id} may have taken effect: ${lost}`) : errorOf(problem);
+			}
+			if (rounds > 0) {
+				pause = Math.max(pause, Math.min(minBackoff * 2 ** (rounds - 1), maxBackoff) * (0.5 + Math.random() / 2));
+			}
+			await sleep(pause, undefined, { signal }).catch(() => {}); // The next round throws the signal's own reason.
+		}
+	}
+
+	/**
+	 * Takes turns among the nodes that work. Failing that, it returns the one that has failed longest ago.
+	 * @type {(tried: Endpoint[]) => Endpoint}
+	 */
+	#pick(tried) {
+		const untried = this.#nodes.filter((node) => !tried.includes(node));
+		const working = untried.filter((node) => !node.failed);
+		const preferred = working.filter((node) => !node.isFallback);
+		untried.filter((node) => node.failed && !(node.isFallback && preferred.length > 0)).forEach((node) => check(node));
+		if (preferred.length > 0) {
+			return preferred[this.#turn++ % preferred.length];
+		}
+		return working[0] ?? untried.reduce((oldest, node) => node.failed < oldest.failed ? node : oldest);
+	}
+
+	/**
+	 * Waits for a response for as long as the node answers others. It counts its ticks, because this process may stand still too.
+	 * @type {(node: Endpoint, exchange: Exchange, request: Request, signal?: AbortSignal) => Promise<Response>}
+	 */
+	async #attempt(node, exchange, { repeat, seconds = quick }, signal) {
+		const isLarge = (exchange.body?.length ?? 0) > confirmAbove; // It may fill the link, and so delay the probes.
+		const giveUp = new AbortController();
+		const pass = () => giveUp.abort(signal?.reason);
+		let [quiet, waited, tick] = [0, 0, performance.now()];
+		const watch = setInterval(() => {
+			quiet = node.heard >= tick ? 0 : quiet + 1;
+			tick = performance.now();
+			waited += exchange.sent ? 1 : 0;
+			if (quiet > 0) {
+				check(node);
+			}
+			let moves = false;
+			if (quiet >= suspect && !isLarge) {
+				node.failed = tick;
+				const canMove = !exchange.sent || !['ask', 'never'].includes(repeat);
+				moves = canMove && this.#nodes.some((other) => !other.failed);
+			}
+			if (moves || quiet >= silent || waited >= (isLarge ? slow : seconds)) {
+				giveUp.abort(new Error('the node does not respond'));
+			}
+		}, 1000);
+		signal?.addEventListener('abort', pass);
+		try {
+			const response = await node.send(exchange, giveUp.signal);
+			if (response.headers.connection !== 'close') { // A node that shuts down says that.
+				node.failed = 0;
+			}
+			return response;
+		} finally {
+			clearInterval(watch);
+			signal?.removeEventListener('abort', pass);
+		}
+	}
+}
+
+/**
+ * Finds out in the background whether a node is ready, so that no request has to. An idle client sends no probes.
+ * @param {Endpoint} node
+ */
+async function check(node) {
+	if (node.probing || performance.now() - node.probed < 900) {
+		return;
+	}
+	node.probing = true;
+	node.probed = performance.now();
+	const response = await node.send({ method: 'GET', path: '/readyz', headers: {}, lane: 'probe' }, AbortSignal.timeout(silent * 500)).catch(() => {});
+	node.failed = response?.status === 200 ? 0 : performance.now();
+	node.probing = false;
+}
+
+/**
+ * Returns the error document of a response, or makes one up if no node has written it.
+ * @type {(response: Response, base: string, request: Request) => Problem | undefined}
+ */
+function problemOf({ status, headers, body }, base, request) {
+	if (headers['x-covey-error'] || (status >= 400 && headers['content-type'] === 'application/problem+json')) {
+		try {
+			const problem = JSON.parse(body.toString());
+			const retryAfterMs = Math.min(Number(headers['retry-after']) || 0, silent) * 1000;
+			if (problem.code && problem.resend) {
+				return { ...problem, detail: problem.detail || problem.title, retryAfterMs, unhandled: headers['x-covey-function-error'] === 'Unhandled' };
+			}
+		} catch {
+			// A proxy has replaced the body.
+		}
+	} else if (headers['x-covey-request-id'] && (status < 300 || request.repeat === 'ask')) { // A function may return any status.
+		if (Number(headers['x-covey-length'] ?? body.length) !== body.length) { // A proxy can hide a cut.
+			throw new Error('the response is incomplete');
+		}
+		return undefined;
+	}
+	if (body.includes('Client sent an HTTP request to an HTTPS server')) {
+		return { code: 'bad_request', resend: 'no', detail: `the node expects HTTPS; use the address ${base.replace('http:', 'https:')}` };
+	}
+	return {
+		code: { 401: 'denied', 403: 'denied', 413: 'too_large' }[status] ?? 'unavailable',
+		resend: status === 408 || status === 429 || status >= 500 ? 'if_idempotent' : 'no',
+		detail: `${base} answered ${status}, but not as a Covey node; check the address and any proxy in between`,
+	};
+}
+
+/** @type {(problem: Problem) => CoveyError} */
+function errorOf({ code, detail, resend, retryAfterMs, error, unhandled }) {
+	if (error) {
+		return functionError(error, { unhandled });
+	}
+	if (code === 'untrusted') {
+		return platformError('Untrusted', `${detail}; use a token of this cluster, or name its CA in COVEY_CA`);
+	}
+	if (resend !== 'no') {
+		return new CoveyError(code, detail, { platform: true, notStarted: true, retryAfterMs });
+	}
+	return platformError(errorTypes[code] ?? code, detail);
+}
+
+module.exports = { Transport, newID, quick, slow };

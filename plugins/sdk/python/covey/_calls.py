@@ -1,0 +1,320 @@
+"""Client, and what becomes of submitted calls: their status, their results, their groups."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import time
+from base64 import b64encode
+
+from ._errors import Cancelled, Error, NotFound, NotStarted, Timeout
+from ._host import Reply, encode
+from ._platform import Operations, _millis, _options, _sync_and_async
+
+TYPE_CHECKING = False  # Importing typing would slow a function's first call.
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Callable, Generator, Iterable, Iterator, Mapping, Sequence
+    from datetime import datetime, timedelta
+    from typing import Any, TypeVar
+
+    T = TypeVar("T")
+    Steps = Generator[Any, Any, T]  # See _sync_and_async.
+    Fields = dict[str, Any]
+
+# The limits of one request with many calls.
+_MAX_CALLS, _MAX_BODY, _MAX_BYTES = 256, 32 << 10, 256 << 10
+# In seconds: the longest wait that a node serves, and the time that its answer may take.
+_MAX_WAIT, _ANSWER_TIME = 30.0, 1.0
+_ENDED = ("succeeded", "failed", "cancelled")
+# The API leaves these fields of a status out while they have these values.
+_STATUS_DEFAULTS = {"group": "", "priority": "normal", "progress": None, "error": None, "reason": "", "replaced_by": ""}
+
+
+class Client(Operations):
+    """A cluster and an app. It has the module's functions as methods, for a program that needs settings of its own.
+
+    address is one or more nodes, as "host:port" or URLs. ca is the path of a PEM file. context names a login.
+    What is left out comes from COVEY_ADDR, COVEY_TOKEN, COVEY_CA, COVEY_APP and COVEY_CONTEXT, and else from `covey login`.
+    A client connects when it is used, needs no closing, and is safe to share among threads, event loops and forks.
+    """
+
+    _remote: Any
+
+    def __init__(
+        self,
+        address: str | Sequence[str] | None = None,
+        token: str | None = None,
+        *,
+        app: str | None = None,
+        ca: str | os.PathLike[str] | None = None,
+        context: str | None = None,
+    ) -> None:
+        from ._remote import Remote
+
+        self._remote = Remote(address, token, app, ca, context)
+
+    def _submit_all(
+        self,
+        name: str,
+        payloads: Iterable[Any],
+        *,
+        group: str | None = None,
+        priority: str | None = None,
+        key: str | None = None,
+        delay: float | timedelta | None = None,
+        attributes: Mapping[str, object] | None = None,
+        each: Callable[[Any], Mapping[str, Any]] | None = None,
+    ) -> Steps[list[str]]:
+        """Submit one call for each payload, up to 256 in a request, and return their ids.
+
+        The options are those of submit. each returns further ones for a payload, such as its dedup or its group.
+        If some calls are not stored, the Error's ids has an id or None for each payload.
+        """
+        if isinstance(payloads, (str, bytes, dict)):
+            raise TypeError(f"payloads is one {type(payloads).__name__}; pass a list, or use submit")
+        check_attributes(dict(_options(attributes)))
+        common = {"group": group, "priority": priority, "key": key, "delay": delay}
+        calls = [_Submission(payload, **{**common, **(each(payload) if each else {})}) for payload in payloads]
+        ids: list[str | None] = []
+        refusals = []
+        try:
+            for batch in _batches(calls):
+                if len(batch[0].body) > _MAX_BODY:
+                    reply = yield "submit", name, batch[0].body, batch[0].content_type, batch[0].options(attributes)
+                    ids.append(reply.attributes["covey-id"])
+                    continue
+                request = {"attributes": dict(_options(attributes)), "calls": [call.fields() for call in batch]}
+                answer = (yield "submit-all", name, json.dumps(request).encode(), "application/json", ()).json()
+                ids += [id_ or None for id_ in answer["ids"]]
+                refusals += answer.get("refused", ())
+            if refusals:
+                first = f"the first is number {ids.index(None)}: {refusals[0]['reason']}"
+                raise Error("InvalidRequest", f"{len(refusals)} of {len(calls)} calls were refused; {first}", platform=True)
+        except Error as err:
+            err.ids = ids + [None] * (len(calls) - len(ids))
+            raise
+        return [id_ for id_ in ids if id_]
+
+    submit_all, asubmit_all = _sync_and_async(_submit_all)
+
+    def _status(self, id: str, *, app: str | None = None) -> Steps[Fields]:
+        """Return the state of a submitted call, with its "status", "progress", "attempts" and "error". It is kept for a day after the end."""
+        reply = yield "status", id, b"", "", _options(None, app=app)
+        return {**_STATUS_DEFAULTS, **reply.json()}
+
+    status, astatus = _sync_and_async(_status)
+
+    def _wait(self, id: str, *, timeout: float | timedelta | None = None, app: str | None = None) -> Steps[Reply]:
+        """Wait for a submitted call to end, and return its Reply.
+
+        Raises the function's Error if the call has failed for good, Cancelled if it was cancelled or
+        replaced, and Timeout after timeout seconds, which does not cancel the call.
+        """
+        call = yield from _until(lambda call: call["status"] in _ENDED, "status", id, timeout, app)
+        if call["status"] == "cancelled":
+            raise Cancelled(f"the call was replaced by {call['replaced_by']}" if call.get("replaced_by") else "the call was cancelled")
+        if call["status"] == "failed":
+            raise _failure(call)
+        reply = yield "result", id, b"", "", _options(None, app=app)
+        if call.get("started_execution"):
+            raise Error("InvalidRequest", f"the function is durable, so the call has only started {reply.text()}", platform=True)
+        if call.get("http_status", 0) >= 300:
+            raise status_error(call["http_status"], reply)
+        return reply
+
+    wait, await_ = _sync_and_async(_wait)
+
+    def _cancel(self, id: str, *, app: str | None = None) -> Steps[bool]:
+        """Remove a submitted call that waits, or stop one that runs. Return False if it has already succeeded or failed."""
+        try:
+            yield "cancel", id, b"", "", _options(None, app=app)
+        except NotFound:  # It may also be that the answer to a first attempt was lost.
+            return (yield from self._status(id, app=app))["status"] == "cancelled"
+        return True
+
+    cancel, acancel = _sync_and_async(_cancel)
+
+    def _progress(self, value: object) -> Steps[None]:
+        """In a handler, show a JSON value of up to 4 KiB in the call's status. Each report costs about as much as a table's write."""
+        yield "progress", "", encode([value])[0][1:-1], "application/json", ()  # In a list, text is JSON too.
+
+    progress, aprogress = _sync_and_async(_progress)
+
+    def group(self, name: str, *, app: str | None = None) -> Group:
+        """Return the calls that were submitted with a group."""
+        return self._own(Group({"group": name}, app))
+
+    def select(self, *, app: str | None = None, **conditions: str | datetime | None) -> Selection:
+        """Return the submitted calls that meet all conditions: function, group, status, error_type, since and until."""
+        if unknown := conditions.keys() - {"function", "group", "status", "error_type", "since", "until"}:
+            raise TypeError(f"select() got an unexpected keyword argument {unknown.pop()!r}")
+        return self._own(Selection(conditions, app))
+
+
+# Its methods are the module's functions.
+module = Client.__new__(Client)
+
+
+class Selection:
+    """Submitted calls that meet some conditions."""
+
+    _remote: Any = None
+
+    def __init__(self, conditions: Mapping[str, Any], app: str | None) -> None:
+        self._conditions, self._app = conditions, app
+
+    def _ask(self, op: str, after: str | None = None) -> Steps[Fields]:
+        selector = {}
+        for name, value in self._conditions.items():
+            if value is not None and value != "":
+                selector[name] = value.astimezone().isoformat() if hasattr(value, "astimezone") else str(value)
+            elif op != "list-calls":  # One customer's calls must not become everyone's.
+                raise Error("InvalidRequest", f"the condition {name} is {value!r}; give it a value, or leave it out", platform=True)
+        reply = yield op, "", json.dumps(selector).encode(), "application/json", _options(None, app=self._app, after=after)
+        return reply.json()
+
+    _page, _apage = _sync_and_async(_ask)
+
+    def list(self) -> Iterator[Fields]:
+        """Yield the status of each call."""
+        after = None
+        while after != "":
+            page = self._page("list-calls", after)
+            after = page.get("next", "")
+            yield from ({**_STATUS_DEFAULTS, **call} for call in page["items"])
+
+    async def alist(self) -> AsyncIterator[Fields]:
+        """The async version of list."""
+        after = None
+        while after != "":
+            page = await self._apage("list-calls", after)
+            after = page.get("next", "")
+            for call in page["items"]:
+                yield {**_STATUS_DEFAULTS, **call}
+
+    def _cancel(self) -> Steps[int]:
+        """Cancel the calls that wait or run, and return how many."""
+        return (yield from self._ask("cancel-calls"))["affected"]
+
+    cancel, acancel = _sync_and_async(_cancel)
+
+    def _redrive(self) -> Steps[int]:
+        """Run the calls that have failed again, under their ids, and return how many."""
+        return (yield from self._ask("redrive-calls"))["affected"]
+
+    redrive, aredrive = _sync_and_async(_redrive)
+
+
+class Group(Selection):
+    """The calls of one customer, upload or other group, in all of the app's functions."""
+
+    def __init__(self, conditions: Mapping[str, Any], app: str | None) -> None:
+        super().__init__(conditions, app)
+        if conditions["group"] is None or conditions["group"] == "":
+            raise Error("InvalidRequest", "a group needs a name", platform=True)
+        self.name = str(conditions["group"])
+
+    def _counts(self) -> Steps[Fields]:
+        """Return how many calls are "waiting" and "running", have "succeeded", "failed" or been "cancelled", and their "total"."""
+        return (yield "group", self.name, b"", "", _options(None, app=self._app)).json()
+
+    counts, acounts = _sync_and_async(_counts)
+
+    def _wait(self, *, timeout: float | timedelta | None = None) -> Steps[Fields]:
+        """Return the counts once no call waits or runs. Raises Timeout after timeout seconds."""
+        return (yield from _until(lambda counts: counts["waiting"] + counts["running"] == 0, "group", self.name, timeout, self._app))
+
+    wait, await_ = _sync_and_async(_wait)
+
+
+def _until(done: Callable[[Fields], bool], op: str, target: str, timeout: float | timedelta | None, app: str | None) -> Steps[Fields]:
+    """Repeat a request that the node holds until its answer is done. After a first answer, this outlasts an outage."""
+    deadline = float("inf") if timeout is None else time.monotonic() + _millis(timeout) / 1000
+    answered = False
+    while True:
+        left = max(deadline - time.monotonic(), 0)
+        limit = None if timeout is None else _millis(left + _ANSWER_TIME)
+        try:
+            state = (yield op, target, b"", "", _options(None, app=app, wait=_millis(min(left, _MAX_WAIT)), timeout=limit)).json()
+            if done(state):
+                return state
+            answered = True
+        except Error as err:
+            if not answered or not (isinstance(err, NotStarted) or err.type == "OutcomeUnknown"):
+                raise
+        if time.monotonic() >= deadline:
+            raise Timeout(f"{target} has not ended within the timeout")
+        yield 0.1  # A node that drains answers at once.
+
+
+def _failure(call: Fields) -> Error:
+    if call.get("error"):
+        return function_error(call["error"], final=call.get("final", False))
+    if call.get("http_status", 0) >= 300:
+        return status_error(call["http_status"], call.get("reason", "").encode())
+    return Error(call.get("error_type") or "Failed", call.get("reason", ""), platform=True)
+
+
+def function_error(error: Fields, *, final: bool = False, unhandled: bool = False) -> Error:
+    """Convert a function's error from the API's JSON."""
+    stack = "\n".join(error.get("stackTrace") or ())
+    return Error(error.get("errorType", ""), error.get("errorMessage", ""), stack=stack, final=final, unhandled=unhandled)
+
+
+def status_error(status: int, body: bytes) -> Error:
+    """Keep a caller from taking the body of an error status for a result."""
+    return Error(f"HTTP{status}", body[: 8 << 10].decode(errors="replace"))
+
+
+def check_attributes(attributes: Mapping[str, str]) -> None:
+    """Refuse the attributes of a call that the API, which treats them as headers, would change or refuse."""
+    for name, value in attributes.items():
+        if not re.fullmatch(r"[a-z0-9_.-]+", name) or re.search(r"[\x00-\x1f\x7f]", value):
+            raise Error("InvalidRequest", f"the attribute {name!r} needs a name in lower case, and a value without control characters", platform=True)
+
+
+class _Submission:
+    """One call of submit_all."""
+
+    def __init__(
+        self, payload: object, *, group: object, priority: object, key: object, delay: object, dedup: object = None, replace: bool = False
+    ) -> None:
+        self.body, content_type = encode(payload)
+        self.content_type = content_type or "application/octet-stream"
+        self._options = _options(None, group=group, priority=priority, key=key, dedup=dedup, delay=_millis(delay), replace=replace and "true" or None)
+
+    def options(self, attributes: Mapping[str, object] | None) -> list[tuple[str, str]]:
+        return _options(attributes) + self._options
+
+    def fields(self) -> Fields:
+        return submission(self.body, self.content_type, dict(self._options))
+
+
+def submission(body: bytes, content_type: str, options: Mapping[str, str]) -> Fields:
+    """Return a call as the JSON of a request with many, given the options of its own request."""
+    fields: Fields = {"body": b64encode(body).decode(), "content_type": content_type}
+    for field, option in ("group", "group"), ("priority", "priority"), ("order_key", "key"), ("dedup", "dedup"):
+        if "covey-" + option in options:
+            fields[field] = options["covey-" + option]
+    if "covey-delay" in options:
+        fields["delay_ms"] = int(options["covey-delay"])
+    if "covey-replace" in options:
+        fields["replace"] = True
+    return fields
+
+
+def _batches(calls: list[_Submission]) -> Iterator[list[_Submission]]:
+    """Split calls into requests, in order. A large call is alone in its list."""
+    batch: list[_Submission] = []
+    size = 0
+    for call in calls:
+        # Keys count too, so that the request's JSON stays within its own limit.
+        cost = _MAX_BYTES if len(call.body) > _MAX_BODY else len(call.body) + sum(len(value) for _, value in call._options) + 1
+        if batch and (len(batch) == _MAX_CALLS or size + cost > _MAX_BYTES):
+            yield batch
+            batch, size = [], 0
+        batch.append(call)
+        size += cost
+    if batch:
+        yield batch

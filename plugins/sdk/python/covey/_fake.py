@@ -1,0 +1,368 @@
+"""covey.testing.Cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import contextvars
+import inspect
+import io
+import json
+import threading
+import traceback
+import unicodedata
+from base64 import b64decode
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime, timezone
+from typing import Any
+
+from . import _host
+from ._calls import check_attributes
+from ._context import Context, _current
+from ._errors import Error, NotFound
+from ._host import Reply, encode
+
+Handler = Callable[[Any, Any], Any]
+
+_DAY = 24 * 3600
+_MAX_BODY = 6 << 20  # the default of --max-body
+_OPTIONS = {"covey-" + name for name in ("group", "priority", "key", "dedup", "replace", "delay", "timeout")}
+_STATES = ("waiting", "running", "succeeded", "failed", "cancelled")
+
+
+@dataclass
+class Call:
+    """A call or an event that a Cluster has accepted."""
+
+    id: str
+    target: str
+    """The function's name, or a source such as "queue/orders"."""
+    payload: Any
+    """As a handler gets it: parsed if it is JSON, and else bytes."""
+    group: str | None = None
+    priority: str = "normal"
+    key: str | None = None
+    dedup: str | None = None
+    replace: bool = False
+    delay: float = 0
+    attributes: dict[str, str] = field(default_factory=dict)
+    status: str = "waiting"
+    attempts: int = 0
+    progress: Any = None
+    error: Error | None = None
+    replaced_by: str = ""
+    accepted: datetime = field(default_factory=lambda: datetime.now(timezone.utc), repr=False)
+    _input: Reply = field(default=Reply(), repr=False)
+    _output: Reply = field(default=Reply(), repr=False)
+
+
+class Cluster:
+    """A cluster in memory. Within its `with`, it serves the module's functions and every Client, in all threads::
+
+        with covey.testing.Cluster({"resize": tasks.resize}, ["bucket/photos"]) as cluster:
+            upload(photo)
+            assert cluster.calls[0].group == "acme"
+            cluster.run()
+
+    functions maps names to handlers, or lists names whose calls the test will not run. sources lists queues, tables and
+    the like. It refuses other names, and whatever exceeds a cluster's default limits. A submitted call runs once, when
+    the test calls run or waits for it. Delays take no time.
+    """
+
+    def __init__(self, functions: Mapping[str, Handler | None] | Iterable[str] = (), sources: Iterable[str] = ()) -> None:
+        from .testing import Platform
+
+        self.calls: list[Call] = []
+        """The submitted calls, in order."""
+        self.invoked: list[Call] = []
+        """The synchronous calls."""
+        self.sent: list[Call] = []
+        """The events and messages."""
+        self._stores: Any = Platform()
+        self.items: dict[str, bytes] = self._stores.items
+        """The content of tables and buckets, by "table/NAME/KEY" or "bucket/NAME/KEY"."""
+        self._handlers = dict(functions) if isinstance(functions, Mapping) else dict.fromkeys(functions)
+        self._sources = set(sources)
+        self._by_id: dict[str, Call] = {}
+        self._by_dedup: dict[tuple[str, str], Call] = {}
+        self._lock = threading.RLock()  # never held while a handler runs
+        self._ended = threading.Condition(self._lock)
+
+    def __enter__(self) -> Cluster:
+        self._outer, _host._fake = _host._fake, self
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        _host._fake = self._outer
+
+    def run(self, limit: int = 10_000) -> int:
+        """Run up to limit waiting calls, including those that they submit, and return how many. A failure is in its call's error."""
+        return self._run_all(lambda call: True, limit)
+
+    def call(self, op: str, target: str, body: bytes, content_type: str, context: Any, options: Sequence[tuple[str, str]] = ()) -> Reply:
+        """Serve one operation of the SDK."""
+        request = Reply(body, content_type, dict(options))
+        if op == "invoke":
+            return self._invoke(target, request)
+        if op in ("status", "group") and "covey-wait" in request.attributes:
+            self._finish(lambda call: (call.id if op == "status" else call.group) == target, request)
+        if op == "submit" and context is None:
+            check_attributes({name: value for name, value in options if name not in _OPTIONS})
+        with self._lock:
+            if op in ("submit", "send"):
+                return Reply(b"", "", {"covey-id": self._accept(op, target, request).id})
+            if op == "progress":
+                return self._progress(context, request)
+            if op == "result":
+                return self._find(target)._output
+            if op in ("get", "put", "delete", "list", "upload", "abort"):
+                return self._item(op, target, request)
+            return Reply(json.dumps(getattr(self, "_" + op.replace("-", "_"))(target, request)).encode())
+
+    async def acall(self, op: str, target: str, body: bytes, content_type: str, context: Any, options: Sequence[tuple[str, str]] = ()) -> Reply:
+        return await asyncio.to_thread(self.call, op, target, body, content_type, context, options)
+
+    def _new(self, target: str, request: Reply) -> Call:
+        given = request.attributes
+        is_json = request.content_type == "application/json"
+        return Call(
+            id=f"call-{len(self._by_id) + len(self.sent) + len(self.invoked) + 1}",
+            target=target,
+            payload=request.json() if is_json else bytes(request) or None,
+            group=given.get("covey-group") or None,
+            priority=given.get("covey-priority") or "normal",
+            key=given.get("covey-key") or None,
+            dedup=given.get("covey-dedup") or None,
+            replace="covey-replace" in given,
+            delay=int(given.get("covey-delay", 0)) / 1000,
+            attributes={name: value for name, value in given.items() if name not in _OPTIONS},
+            _input=request,
+        )
+
+    def _need(self, op: str, target: str) -> None:
+        known = target.partition(":")[0] in self._handlers if op in ("invoke", "submit") else target in self._sources
+        _require(op not in ("invoke", "submit") or "/" not in target, "a name cannot contain a slash; for another app, write NAME@APP")
+        if not known:
+            raise NotFound(f"the test's cluster has no {target}")
+
+    def _invoke(self, target: str, request: Reply) -> Reply:
+        with self._lock:
+            self._need("invoke", target)
+            _limit("the payload", len(request), _MAX_BODY)
+            call = self._new(target, request)
+            self.invoked.append(call)
+        self._execute(call, self._handler_of(call))
+        if call.error is not None:
+            raise call.error
+        return call._output
+
+    def _accept(self, op: str, target: str, request: Reply) -> Call:
+        self._need(op, target)
+        call = self._new(target, request)
+        _check(call)
+        if op == "send":
+            _limit("the payload", len(request), _MAX_BODY)
+            is_plain = not (call.group or call.replace or call.delay) and call.priority == "normal"
+            _require(is_plain or target.startswith("queue/"), "only a queue takes a delay, a group, a priority or replace")
+        if call.dedup:
+            scope = target.partition(":")[0], call.dedup
+            earlier = self._by_dedup.get(scope)
+            if earlier and not call.replace:
+                return earlier
+            if earlier and earlier.status == "waiting":
+                earlier.status, earlier.replaced_by = "cancelled", call.id
+            self._by_dedup[scope] = call
+        if op == "send":
+            self.sent.append(call)
+        else:
+            self.calls.append(call)
+            self._by_id[call.id] = call
+        return call
+
+    def _submit_all(self, target: str, request: Reply) -> Any:
+        self._need("submit", target)
+        names = {"order_key": "key", "delay_ms": "delay"}
+        ids, refused = [], []
+        together = request.json()
+        for fields in together["calls"]:
+            body, content_type = b64decode(fields.pop("body")), fields.pop("content_type")
+            options = {**together["attributes"], **{"covey-" + names.get(name, name): value for name, value in fields.items()}}
+            try:
+                ids.append(self._accept("submit", target, Reply(body, content_type, options)).id)
+            except Error as err:
+                ids.append("")
+                refused.append({"reason": err.message})
+        return {"ids": ids, "refused": refused}
+
+    def _item(self, op: str, target: str, request: Reply) -> Reply:
+        kind, name, key = target.split("/", 2)
+        self._need(op, f"{kind}/{name}")
+        _require(op == "list" or 0 < len(key.encode()) <= 1024 and "\0" not in key, "a key must have 1 to 1024 bytes, and no NUL")
+        if kind == "table":
+            _limit("the value", len(request), 64 << 10)
+        return self._stores(op, target, request)
+
+    def _progress(self, context: Any, request: Reply) -> Reply:
+        if context is None:
+            raise RuntimeError("only a handler can report progress")
+        _limit("the progress", len(request), 4 << 10)
+        if context.request_id in self._by_id:
+            self._by_id[context.request_id].progress = request.json()
+        return Reply()
+
+    def _find(self, id_: str) -> Call:
+        if id_ not in self._by_id:
+            raise NotFound(f"there is no call {id_}")
+        return self._by_id[id_]
+
+    def _status(self, id_: str, _: object = None) -> Any:
+        call = self._find(id_)
+        status = {name: getattr(call, name) for name in ("id", "status", "attempts", "priority", "progress", "replaced_by")}
+        status.update(function=call.target.partition(":")[0], group=call.group or "", accepted=call.accepted.isoformat())
+        if call.error is not None:
+            status["error"] = {"errorType": call.error.type, "errorMessage": call.error.message, "stackTrace": call.error.stack.splitlines()}
+            status.update(error_type=call.error.type, final=call.error.final)
+        return status
+
+    def _cancel(self, id_: str, _: object = None) -> None:
+        call = self._find(id_)
+        if call.status not in ("waiting", "running"):
+            raise NotFound(f"call {id_} has ended")
+        call.status = "cancelled"
+
+    def _group(self, name: str, _: object) -> Any:
+        _check(Call("", "", None, group=name))
+        states = [call.status for call in self.calls if call.group == name]
+        return {"group": name, "total": len(states), **{state: states.count(state) for state in _STATES}}
+
+    def _selected(self, request: Reply, *states: str) -> list[Call]:
+        selector = request.json()
+        _require(selector.get("status", "waiting") in _STATES, f"a status is one of {', '.join(_STATES)}")
+        since, until = (datetime.fromisoformat(selector.pop(name)) if name in selector else None for name in ("since", "until"))
+        timely = [call for call in self.calls if (since or call.accepted) <= call.accepted and (until is None or call.accepted < until)]
+        return [call for call in timely if call.status in states and all(self._status(call.id).get(k) == v for k, v in selector.items())]
+
+    def _list_calls(self, _: str, request: Reply) -> Any:
+        return {"items": [self._status(call.id) for call in self._selected(request, *_STATES)]}
+
+    def _cancel_calls(self, _: str, request: Reply) -> Any:
+        _require(request.json(), "the selector must not be empty")
+        calls = self._selected(request, "waiting", "running")
+        for call in calls:
+            call.status = "cancelled"
+        return {"affected": len(calls)}
+
+    def _redrive_calls(self, _: str, request: Reply) -> Any:
+        calls = self._selected(request, "failed")
+        for call in calls:
+            call.status, call.error, call.attempts = "waiting", None, 0
+        return {"affected": len(calls)}
+
+    def _finish(self, wanted: Callable[[Call], bool], request: Reply) -> None:
+        """Run the wanted calls and those that their keys put first. Then wait for those that another thread runs."""
+        with self._lock:
+            last = {(call.target, call.key): n for n, call in enumerate(self.calls) if call.key and wanted(call)}
+            earlier = {call.id for n, call in enumerate(self.calls) if n < last.get((call.target, call.key or ""), 0)}
+        self._run_all(lambda call: wanted(call) or call.id in earlier, 10_000)
+        with self._lock:
+            seconds = int(request.attributes["covey-wait"]) / 1000
+            self._ended.wait_for(lambda: not any(wanted(call) and call.status == "running" for call in self.calls), seconds)
+
+    def _run_all(self, wanted: Callable[[Call], bool], limit: int) -> int:
+        count = 0
+        while count < limit:
+            with self._lock:
+                due = self._due(wanted)
+            if not due:
+                break
+            for call in due[: limit - count]:
+                with self._lock:
+                    if call.status != "waiting":
+                        continue
+                    handler = self._handler_of(call)
+                    call.status = "running"
+                self._execute(call, handler)
+                count += 1
+        return count
+
+    def _due(self, wanted: Callable[[Call], bool]) -> list[Call]:
+        """Return the waiting calls that no earlier one of their key holds up, by delay and then by priority."""
+        heads: dict[object, Call] = {}
+        for call in self.calls:
+            if call.status in ("waiting", "running"):
+                heads.setdefault((call.target, call.key) if call.key else call.id, call)
+        due = [call for call in heads.values() if call.status == "waiting" and wanted(call)]
+        return sorted(due, key=lambda call: (call.delay, ("high", "normal", "low").index(call.priority)))
+
+    def _handler_of(self, call: Call) -> Handler:
+        handler = self._handlers[call.target.partition(":")[0]]
+        if handler is None:
+            raise RuntimeError(f"the test runs a call of {call.target}, but has given the Cluster no handler for it")
+        return handler
+
+    def _execute(self, call: Call, handler: Handler) -> None:
+        call.attempts += 1
+        try:
+            # In a thread of its own, an async handler can have a loop even if the test has one.
+            with concurrent.futures.ThreadPoolExecutor(1) as pool:
+                call._output = pool.submit(contextvars.Context().run, _answer, call, handler).result()
+        except Exception as err:
+            call.error = _as_reported(err)
+        with self._lock:
+            if call.status != "cancelled":
+                call.status = "succeeded" if call.error is None else "failed"
+            self._ended.notify_all()
+
+
+def _answer(call: Call, handler: Handler) -> Reply:
+    given = call._input
+    context = Context(call.id, function=call.target, content_type=given.content_type, attributes=call.attributes, payload=bytes(given))
+    _current.set(context)
+    raw = getattr(handler, "__covey_raw__", False)
+    if raw:
+        output = handler(io.BytesIO(given) if raw == "file" else bytes(given), context)
+    else:
+        output = handler(given.json() if given.content_type == "application/json" else call.payload, context)
+    if inspect.iscoroutine(output):
+        output = asyncio.run(output)
+    try:
+        body, content_type = encode(output.read() if hasattr(output, "read") else output)
+    except Exception as err:
+        raise Error("BadResult", f"the handler's result cannot be encoded: {err}", final=True) from None
+    if context._reply_status >= 300:
+        raise Error(f"HTTP{context._reply_status}", body.decode(errors="replace"))
+    return Reply(body, context._reply_content_type or content_type)
+
+
+def _as_reported(err: Exception) -> Error:
+    """Return what the caller of a handler sees of its exception."""
+    if isinstance(err, Error):
+        reported = Error(err.type, err.message, final=err.final, retry_after=err.retry_after)
+    else:
+        reported = Error(type(err).__name__, str(err), unhandled=True, stack="".join(traceback.format_exception(type(err), err, err.__traceback__)))
+    reported.__cause__ = err
+    return reported
+
+
+def _check(call: Call) -> None:
+    """Refuse what wire.CallOptions.Validate does. The conformance suite compares the two."""
+    group = call.group or "none"
+    has_control = any(unicodedata.category(c) == "Cc" for c in group)
+    _require(len(group.encode()) <= 256, "a group's name can have at most 256 bytes")
+    _require(group not in (".", "..") and group == group.strip(" ") and not has_control, f"a group cannot have the name {group!r}")
+    _require(call.priority in ("high", "normal", "low"), f"the priority must be high, normal or low, not {call.priority!r}")
+    _require(all(len((key or "").encode()) <= 4096 for key in (call.key, call.dedup)), "key and dedup can have at most 4096 bytes")
+    _require(not call.replace or bool(call.dedup), "replace needs dedup, which says what to replace")
+    days = 7 if call.target.partition(":")[2].isdigit() else 366
+    _require(call.delay <= days * _DAY, f"the delay can be at most {days} days")
+
+
+def _require(condition: bool, message: str) -> None:
+    if not condition:
+        raise Error("InvalidRequest", message, platform=True)
+
+
+def _limit(what: str, size: int, limit: int) -> None:
+    if size > limit:
+        raise Error("TooLarge", f"{what} has {size} bytes; the limit is {limit}", platform=True)

@@ -1,0 +1,205 @@
+"""Serves the SDK's operations outside a function, by turning each into a request to the HTTP API."""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import json
+import os
+import re
+from collections.abc import Sequence
+from typing import Any
+from urllib.parse import parse_qsl, quote, urlencode
+
+from . import _settings
+from ._calls import check_attributes, status_error, submission
+from ._errors import Error, Timeout
+from ._host import Reply
+from ._http import CONFIRM_ABOVE, background
+from ._transport import QUICK, SLOW, Request, Transport, new_id
+
+Options = Sequence[tuple[str, str]]
+
+_HEADERS = {
+    "covey-group": "X-Covey-Group",
+    "covey-priority": "X-Covey-Priority",
+    "covey-key": "X-Covey-Order-Key",
+    "covey-dedup": "Idempotency-Key",
+    "covey-replace": "X-Covey-Replace",
+    "covey-delay": "X-Covey-Delay-Ms",
+}
+# What a header carries unchanged.
+_HEADER_NAME, _HEADER_VALUE = re.compile(r"[a-z0-9-]+"), re.compile(r"(?! )[^\x00-\x1f\x7f\ud800-\udfff]*(?<! )")
+
+
+class Remote:
+    """An app of a cluster. It reads its settings when it is first used, so that a module can create it and a test can fake it."""
+
+    def __init__(self, address: Any = None, token: str | None = None, app: str | None = None, ca: Any = None, context: str | None = None) -> None:
+        self._given = address, token, ca, context
+        self._app = app
+        self._settings: _settings.Settings | None = None
+
+    def call(self, op: str, target: str, body: bytes, content_type: str, context: object, options: Options = ()) -> Reply:
+        running = self._start(op, target, body, content_type, options)
+        try:
+            return running.result()
+        finally:
+            running.cancel()  # as after Ctrl-C
+
+    async def acall(self, op: str, target: str, body: bytes, content_type: str, context: object, options: Options = ()) -> Reply:
+        return await asyncio.wrap_future(self._start(op, target, body, content_type, options))
+
+    def _start(self, op: str, target: str, body: bytes, content_type: str, options: Options) -> concurrent.futures.Future[Reply]:
+        if op == "progress":
+            raise RuntimeError("only a handler can report progress; in a test, see covey.testing")
+        if self._settings is None:
+            self._settings = _settings.find(*self._given)
+        app = self._app or os.environ.get("COVEY_APP") or "default"
+        return background().run(_Operation(self._settings, app, op, target, bytes(body), content_type, dict(options)).run())
+
+
+_default = Remote()
+
+
+def from_environment() -> Remote:
+    """Return the cluster of the module's functions."""
+    return _default
+
+
+class _Operation:
+    def __init__(self, settings: _settings.Settings, app: str, op: str, target: str, body: bytes, content_type: str, options: dict[str, str]) -> None:
+        self.settings, self.op, self.target, self.body, self.content_type, self.options = settings, op, target, body, content_type, options
+        self.app = options.pop("covey-app", app)
+        self.timeout = options.pop("covey-timeout", None)
+
+    async def run(self) -> Reply:
+        serve = getattr(self, "_" + self.op.replace("-", "_"), self._item)
+        try:
+            return await asyncio.wait_for(serve(), None if self.timeout is None else int(self.timeout) / 1000)
+        except asyncio.TimeoutError:
+            raise Timeout(f"no answer to {self.op} {self.target} within the timeout") from None
+
+    async def _perform(self, request: Request) -> Any:
+        http = background()
+        if self.settings not in http.shared:
+            http.shared[self.settings] = Transport(self.settings, http)
+        if len(request.body) > CONFIRM_ABOVE:
+            request.seconds = SLOW
+        return await http.shared[self.settings].perform(request)
+
+    async def _json(self, path: str, value: object, repeat: str = "safe", seconds: int = QUICK) -> Any:
+        response = await self._perform(Request("POST", path, json.dumps(value).encode(), {"Content-Type": "application/json"}, repeat, seconds))
+        return json.loads(response.body)
+
+    def _path(self, *segments: str, **query: object) -> str:
+        for segment in self.app, *segments:
+            if segment in ("", ".", ".."):
+                raise _invalid(f"{self.op} cannot take the name {segment!r}")
+        text = urlencode({name: value for name, value in query.items() if value})
+        return "/v1/apps/" + "/".join(quote(str(segment), safe="") for segment in (self.app, *segments)) + ("?" + text if text else "")
+
+    def _name(self, name: str) -> str:
+        """Return the NAME of NAME[@APP], and switch to that app."""
+        if "/" in name:
+            raise _invalid("a name cannot contain a slash; for another app, write NAME@APP")
+        name, _, app = name.partition("@")
+        self.app = app or self.app
+        return name
+
+    def _function(self) -> tuple[str, str]:
+        name, _, qualifier = self.target.partition(":")
+        return self._name(name), qualifier
+
+    def _attributes(self) -> dict[str, str]:
+        return {name: value for name, value in self.options.items() if name not in _HEADERS}
+
+    def _call_request(self, headers: dict[str, str], repeat: str, seconds: int, lane: str) -> Request:
+        name, qualifier = self._function()
+        if self.content_type:
+            headers["Content-Type"] = self.content_type
+        return Request("POST", self._path("functions", name, "invocations", qualifier=qualifier), self.body, headers, repeat, seconds, lane)
+
+    async def _invoke(self) -> Reply:
+        response = await self._perform(self._call_request({}, "ask", SLOW, "invoke"))
+        if response.status >= 300:
+            raise status_error(response.status, response.body)
+        return Reply(response.body, response.headers.get("content-type", ""))
+
+    async def _submit(self) -> Reply:
+        attributes = self._attributes()
+        check_attributes(attributes)
+        if all(map(_HEADER_NAME.fullmatch, attributes)) and all(map(_HEADER_VALUE.fullmatch, self.options.values())):
+            headers = {_HEADERS.get(name, "X-Covey-Attribute-" + name): value for name, value in self.options.items()}
+            response = await self._perform(self._call_request({**headers, "X-Covey-Async": "true"}, "safe", QUICK, "quick"))
+            return Reply(b"", "", {"covey-id": json.loads(response.body)["id"]})
+        # The request for many calls is JSON, which holds any key. Some proxies also drop headers with underscores.
+        call = submission(self.body, self.content_type or "application/octet-stream", self.options)
+        answer = await self._submit_together({"attributes": attributes, "calls": [call]})
+        if "refused" in answer:
+            raise _invalid(answer["refused"][0]["reason"])
+        return Reply(b"", "", {"covey-id": answer["ids"][0]})
+
+    async def _submit_all(self) -> Reply:
+        return Reply(json.dumps(await self._submit_together(json.loads(self.body))).encode())
+
+    async def _submit_together(self, request: dict[str, Any]) -> Any:
+        name, qualifier = self._function()
+        calls = [{**call, "id": new_id()} for call in request["calls"]]
+        answer = await self._json(self._path("functions", name, "submissions"), {**request, "key": new_id(), "qualifier": qualifier, "calls": calls})
+        changed = {call["id"]: call.get("original", "") for call in answer.get("refused", []) + answer.get("duplicates", [])}
+        return {**answer, "ids": [changed.get(call["id"], call["id"]) for call in calls]}
+
+    async def _send(self) -> Reply:
+        kind, _, name = self.target.partition("/")
+        event = submission(self.body, self.content_type, self.options)
+        event.update(bytes=event.pop("body"), key=event.pop("order_key", ""), attributes=self._attributes())
+        answer = await self._json(self._path("sources", kind, self._name(name), "events", "batch"), {"events": [event]}, "publishes")
+        return Reply(b"", "", {"covey-id": answer["items"][0]["id"]})
+
+    async def _watch(self, collection: str) -> Reply:
+        wait = int(self.options.get("covey-wait", 0))
+        path = self._path(collection, self.target, wait=wait and f"{wait}ms")
+        return Reply((await self._perform(Request("GET", path, seconds=QUICK + wait // 1000, lane="wait" if wait else "quick"))).body)
+
+    async def _status(self) -> Reply:
+        return await self._watch("invocations")
+
+    async def _group(self) -> Reply:
+        return await self._watch("groups")
+
+    async def _result(self) -> Reply:
+        response = await self._perform(Request("GET", self._path("invocations", self.target, "result"), seconds=SLOW))
+        return Reply(response.body, response.headers.get("content-type", ""))
+
+    async def _cancel(self) -> Reply:
+        await self._perform(Request("DELETE", self._path("invocations", self.target), repeat="safe"))
+        return Reply()
+
+    async def _list_calls(self) -> Reply:
+        path = self._path("invocations", marker=self.options.get("covey-after"), **json.loads(self.body))
+        return Reply((await self._perform(Request("GET", path))).body)
+
+    async def _cancel_calls(self) -> Reply:
+        return Reply(json.dumps(await self._json(self._path("invocations", "cancel"), json.loads(self.body), "safe", SLOW)).encode())
+
+    async def _redrive_calls(self) -> Reply:  # A repeat would also redrive the calls that have failed again meanwhile.
+        return Reply(json.dumps(await self._json(self._path("invocations", "redrive"), json.loads(self.body), "never", SLOW)).encode())
+
+    async def _item(self) -> Reply:
+        """Serve an operation on a table or a bucket. The node runs it just as it does for a function."""
+        kind, name, key = self.target.split("/", 2)
+        path = self._path("stores", kind, self._name(name), self.op, key=key, options=urlencode(self.options), type=self.content_type)
+        if self.op in ("get", "list"):
+            request = Request("GET", path, seconds=SLOW if kind == "bucket" else QUICK)
+        else:
+            # A repeat would not meet its own condition, or find the upload that it has completed.
+            once = "covey-revision" in self.options or "covey-upload" in self.options
+            request = Request("POST", path, self.body, repeat="never" if once and self.op != "upload" else "safe")
+        response = await self._perform(request)
+        attributes = dict(parse_qsl(response.headers.get("x-covey-reply", ""), keep_blank_values=True))
+        return Reply(response.body, attributes.pop("covey-content-type", ""), attributes)
+
+
+def _invalid(message: str) -> Error:
+    return Error("InvalidRequest", message, platform=True)
