@@ -1,0 +1,126 @@
+package e2e
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/test/testenv"
+	"github.com/covey-dev/covey/test/testnet"
+)
+
+// These are tasks as people bring them from Celery.
+
+func TestIntegrationPythonTasksCleanUpAfterATimeoutOrACancellation(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	c := newCluster(t, 1)
+	o, cl := operator{t, c.nodes[0].dir}, c.client()
+	o.do("deploy --yes %s", testenv.Tree(t, map[string]string{
+		"main.py": `import time, covey
+def handler(name, context):
+    try:
+        covey.table("t").put(name + " began", 1)
+        time.sleep(600)
+    finally:
+        time.sleep(0.1)
+        covey.table("t").put(name + " cleaned", 1)
+`,
+		"covey.yaml": `app: default
+defaults: {runtime: python, handler: main.handler, timeout: 2s}
+sources: {table/t: {}}
+functions:
+  alone: {}
+  workers: {concurrency: 4}
+  job: {job: true}
+  alone-long: {timeout: 10m}
+  workers-long: {timeout: 10m, concurrency: 4}
+`,
+	}))
+	written := func(key string) {
+		t.Helper()
+		testenv.Eventually(t, key, func() error {
+			_, _, err := cl.Item(t.Context(), "default", "t", key)
+			return err
+		})
+	}
+	var names []string
+	for _, use := range []string{"alone", "workers", "job", "alone-long", "workers-long", "alone --order-key=k", "alone-long --order-key=k"} {
+		function, flag, _ := strings.Cut(use, " ")
+		name := fmt.Sprint(function, len(names))
+		names = append(names, name)
+		id := strings.TrimSpace(o.do(`invoke %s --async %s -d "%s"`, function, flag, name))
+		written(name + " began")
+		if !strings.HasSuffix(function, "-long") {
+			written(name + " cleaned")
+		}
+		_ = cl.CancelInvocation(t.Context(), "default", id) // after a timeout this only stops the retries, if there are any
+		written(name + " cleaned")
+	}
+}
+
+func TestIntegrationDjangoTasksNeedNoSetupAndSurviveALostDatabase(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	packages := testenv.Dependency(t, "web-python")
+	net := testnet.Enter(t, builtVariable+"="+filepath.Dir(coveyBin))
+	if net == nil {
+		return
+	}
+	net.Postgres()
+	c := newCluster(t, 1)
+	dir := testenv.Tree(t, map[string]string{
+		".coveyignore": "*.mo\n*.po\n/vendor/django/contrib/admin\n/vendor/django/contrib/gis",
+		"manage.py": `import os
+os.environ.setdefault("DJANGO_SETTINGS_MODULE", "settings")`,
+		"settings.py": `import os
+USE_I18N = False
+INSTALLED_APPS = ["django.contrib.contenttypes"]
+DATABASES = {"default": {"ENGINE": "django.db.backends.postgresql", "HOST": "127.0.0.1", "NAME": "postgres", "USER": "postgres", "PASSWORD": "postgres",
+    "CONN_MAX_AGE": int(os.environ.get("AGE", 0)), "CONN_HEALTH_CHECKS": True}}`,
+		"tasks.py": `from asgiref.sync import sync_to_async
+from django.contrib.contenttypes.models import ContentType
+from django.db import connection
+def query(sql, context):
+    with connection.cursor() as cursor:
+        cursor.execute(sql)
+        return cursor.fetchone()
+async def awaited(sql, context):
+    return await sync_to_async(query)(sql, context)`,
+		"late.py": `def query(sql, context):
+    import tasks
+    return tasks.query(sql, context)`,
+		"covey.yaml": `app: default
+defaults: {runtime: python, timeout: 1m, startTimeout: 1m, network: ["127.0.0.1:5432"]}
+functions:
+  plain: {handler: tasks.query}
+  lasting: {handler: tasks.query, env: {AGE: "600"}}
+  awaited: {handler: tasks.awaited}
+  late: {handler: late.query, env: {DJANGO_SETTINGS_MODULE: settings}}`,
+	})
+	_, err := run("sh", "-ec", `mkdir $1; cd $0; cp -r django asgiref sqlparse psycopg* typing_extensions.py $1`, packages, dir+"/vendor")
+	check(t, err)
+	c.covey("app", "limits", "default", "--private-network", "127.0.0.1:5432", "--data-dir", c.nodes[0].dir)
+	c.covey("deploy", "--yes", dir, "--data-dir", c.nodes[0].dir)
+	query := func(function, sql string) string {
+		t.Helper()
+		reply, err := c.client().Invoke(t.Context(), &client.Call{Function: function, Body: fmt.Appendf(nil, "%q", sql)})
+		if err != nil {
+			t.Fatalf("%s: %v", function, err)
+		}
+		return string(reply.Body)
+	}
+	for _, function := range []string{"plain", "lasting", "awaited", "late"} {
+		before := query(function, "select pg_backend_pid()")
+		if kept := query(function, "select pg_backend_pid()") == before; kept != (function == "lasting") {
+			t.Errorf("%s has kept its connection: %v", function, kept)
+		}
+		// A server that restarts does this to every connection.
+		query("plain", "select count(pg_terminate_backend(pid, 60000)) from pg_stat_activity where backend_type = 'client backend' and pid <> pg_backend_pid()")
+		if query(function, "select pg_backend_pid()") == before {
+			t.Errorf("%s has not lost its connection", function)
+		}
+	}
+}

@@ -1,0 +1,80 @@
+// Performs the steps of the conformance suite with the npm package. See clients_test.go for the format.
+// As a program it takes a mode: cluster or fake. As a module it has the function `inside`.
+import { createInterface } from 'node:readline';
+import * as covey from 'covey';
+
+type Fields = Record<string, unknown>;
+type Step = { n: number; on?: string; name?: string; op: string; args?: unknown[]; options?: Fields };
+type Task = { progress?: unknown; needs?: string; crash?: string; status?: number; record?: string; attribute?: string };
+type Methods = Record<string, (...args: unknown[]) => unknown>;
+
+const task: covey.Handler<Task> = async (event, context) => {
+	if (event.progress !== undefined) {
+		await covey.progress(event.progress);
+	}
+	if (event.needs && !await covey.table('notes').get(event.needs)) {
+		throw new covey.CoveyError('Missing', 'the item is missing', { final: true });
+	}
+	if (event.crash) {
+		throw new TypeError(event.crash);
+	}
+	if (event.status) {
+		context.setStatus(event.status);
+	}
+	if (event.record) {
+		return covey.table('notes').put(`${event.record}/${context.requestId}`, 1);
+	}
+	context.setContentType('application/json');
+	return JSON.stringify(event.attribute ? context.attributes[event.attribute] : event);
+};
+
+const camel = (name: string) => name.replace(/_(.)/g, (_, letter) => letter.toUpperCase());
+
+function optionsOf(given: Fields): Fields {
+	return Object.fromEntries(Object.entries(given).map(([name, value]) => {
+		if (name === 'each') {
+			return [name, (payload: Step) => optionsOf(payload.options ?? {})];
+		}
+		return [camel(name), ['delay', 'timeout'].includes(name) ? Number(value) * 1000 : value];
+	}));
+}
+
+function plain(value: unknown): unknown {
+	const item = value as covey.Item | undefined;
+	if (typeof item?.text === 'function') {
+		return { key: item.key, text: item.text(), revision: item.revision, type: item.contentType, attributes: item.attributes };
+	}
+	return value ?? null;
+}
+
+export async function inside(step: Step) {
+	try {
+		const options = optionsOf(step.options ?? {});
+		const subject = step.on ? (covey as unknown as Methods)[step.on](step.on === 'select' ? options : step.name) : covey;
+		const value = await (subject as Methods)[camel(step.op)](...step.args ?? [], options);
+		if (step.op !== 'list') {
+			return { value: plain(value) };
+		}
+		const all = [];
+		for await (const item of value as AsyncIterable<unknown>) {
+			all.push(plain(item));
+		}
+		return { value: all };
+	} catch (err) {
+		if (err instanceof covey.CoveyError) {
+			return { error: { type: err.type, message: err.message, platform: err.platform, ids: err.ids } };
+		}
+		return { error: { type: 'DriverFailed', message: String(err) } };
+	}
+}
+
+const mode = process.argv[2];
+if (mode === 'fake') {
+	covey.fakeCluster({ functions: { task }, sources: ['table/notes', 'bucket/files', 'queue/mail', 'topic/news'] });
+}
+if (mode === 'fake' || mode === 'cluster') {
+	createInterface({ input: process.stdin }).on('line', async (line) => {
+		const step: Step = JSON.parse(line);
+		console.log(JSON.stringify({ n: step.n, ...await inside(step) }));
+	});
+}

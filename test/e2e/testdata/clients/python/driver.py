@@ -1,0 +1,89 @@
+"""Performs the steps of the conformance suite with the Python SDK. See clients_test.go for the format.
+
+As a program it takes a mode: blocking, async or fake. As a module it has the functions `task` and `inside`.
+"""
+
+import asyncio
+import concurrent.futures
+import contextlib
+import json
+import sys
+
+import covey
+
+
+def task(event, context):
+    if "progress" in event:
+        covey.progress(event["progress"])
+    if "needs" in event and covey.table("notes").get(event["needs"]) is None:
+        raise covey.Error("Missing", "the item is missing", final=True)
+    if "crash" in event:
+        raise TypeError(event["crash"])
+    if "status" in event:
+        context.set_status(event["status"])
+    if "record" in event:
+        return covey.table("notes").put(f"{event['record']}/{context.request_id}", 1)
+    if "attribute" in event:
+        return context.attributes.get(event["attribute"])
+    return event
+
+
+def method_of(step, rename=lambda name: name):
+    options, subject = step.get("options") or {}, covey
+    if step.get("on") == "select":
+        subject, options = covey.select(**options), {}
+    elif step.get("on"):
+        subject = getattr(covey, step["on"])(step.get("name"))
+    if "each" in options:
+        options["each"] = lambda payload: payload["options"]
+    return lambda: getattr(subject, rename(step["op"]))(*step.get("args") or (), **options)
+
+
+def plain(value):
+    if isinstance(value, covey.Item):
+        return {"key": value.key, "text": value.text(), "revision": value.revision, "type": value.content_type, "attributes": value.attributes}
+    if isinstance(value, covey.Reply):
+        return value.text() if value.content_type.startswith("text/") else value.json()
+    return [plain(item) for item in value] if isinstance(value, list) else value
+
+
+def failure(err):
+    return {"error": {"type": err.type, "message": err.message, "platform": err.platform, "ids": err.ids}}
+
+
+def inside(step, context=None):
+    try:
+        value = method_of(step)()
+        return {"value": plain(list(value) if step["op"] == "list" else value)}
+    except covey.Error as err:
+        return failure(err)
+
+
+async def awaited(step):
+    try:
+        value = method_of(step, lambda name: "await_" if name == "wait" else "a" + name)()
+        return {"value": plain([item async for item in value] if step["op"] == "list" else await value)}
+    except covey.Error as err:
+        return failure(err)
+
+
+async def main(mode):
+    loop, threads, tasks = asyncio.get_running_loop(), concurrent.futures.ThreadPoolExecutor(64), set()
+
+    async def answer(step):
+        try:
+            outcome = await (awaited(step) if mode == "async" else loop.run_in_executor(threads, inside, step))
+        except Exception as err:
+            outcome = {"error": {"type": "DriverFailed", "message": repr(err)}}
+        print(json.dumps({"n": step["n"], **outcome}), flush=True)
+
+    while line := await asyncio.to_thread(sys.stdin.readline):
+        tasks.add(asyncio.create_task(answer(json.loads(line))))
+
+
+if __name__ == "__main__":
+    import covey.testing
+
+    fake = covey.testing.Cluster({"task": task}, ["table/notes", "bucket/files", "queue/mail", "topic/news"])
+    with fake if sys.argv[1] == "fake" else contextlib.nullcontext():
+        asyncio.run(main(sys.argv[1]))
