@@ -93,6 +93,7 @@ nav:
           - Behind a proxy: guides/proxies.md
           - Storage in S3: guides/s3-storage.md
       - Move from another platform:
+          - From Celery or BullMQ: guides/from-celery.md
           - From AWS: guides/from-aws.md
           - Lambda packages: guides/lambda.md
           - AWS's APIs: guides/aws-services.md
@@ -111,6 +112,7 @@ nav:
       - reference/delivery.md
       - reference/limits.md
       - reference/text-files.md
+      - reference/sdks.md
       - reference/sandbox.md
       - reference/nodes.md
       - reference/metrics.md

@@ -4,6 +4,7 @@ ip link set lo up
 exec 9>&1
 trap 'tail -n 10 "$SCRATCH"/*.log | cut -c -300 >&9; stop' EXIT
 
+package_sdks=$PWD/../../scripts/package-sdks
 unit=$PWD/../../scripts/packaging/covey.service
 
 # The test is already root. Each machine has its own /etc/covey.
@@ -52,6 +53,16 @@ use_dev() { eval "$(printed '^export COVEY_TOKEN.*' >/dev/null && printed '^expo
 
 # wheels NAME takes the place of PyPI, with a directory from scripts/install-test-deps.
 wheels() { export PIP_NO_INDEX=1 UV_OFFLINE=1 {PIP,UV}_FIND_LINKS=/usr/local/share/covey-test/$1; }
+
+# release_sdks downloads the SDKs of a release into an empty directory, and takes the place of the registries.
+release_sdks() {
+	mkdir "$SCRATCH/home"
+	mv shop "$SCRATCH/home"
+	cd "$SCRATCH/home"
+	(wheels flit-wheels && SOURCE_DATE_EPOCH=1700000000 "$package_sdks" .)
+	wheels client-wheels
+	export npm_config_offline=true npm_config_cache=$SCRATCH/npm
+}
 
 # azure_packages takes the place of npm's registry, for Microsoft's libraries.
 azure_packages() { export npm_config_offline=true npm_config_cache=/usr/local/share/covey-test/azure/npm-cache; }
