@@ -5,5 +5,6 @@
 // those. Its cluster.zip holds a real data directory and a backup, which today's code must open
 // and use. The keys in it protect nothing else.
 //
-// format-1.zip is such a file of commit 3f49a358. None of these files is ever written again: a new format adds a folder.
+// format-1.zip is such a file of commit 3f49a358, and groups.zip one of the first build with groups, whose event store
+// has further buckets in the same format. None of these files is ever written again: a new format adds a folder.
 package compat

@@ -38,7 +38,7 @@ func TestIntegrationFreeze(t *testing.T) {
 	if !t.Run("write", func(t *testing.T) { writeCluster(t, path) }) {
 		return
 	}
-	useCluster(t, path, 2)
+	useCluster(t, path, withGroups)
 	writeRecords(t, dir)
 	if *release != "" && !t.Failed() {
 		target := filepath.Join("testdata", *release)
@@ -62,6 +62,7 @@ func writeCluster(t *testing.T, path string) {
 	s.fillInternalTables()
 	s.fillEvents()
 	s.fillBatch()
+	s.fillGroups()
 	testenv.Poll(t, func() error { return hasEveryKind(s.node.Cluster().View()) })
 
 	identity, err := age.GenerateX25519Identity()
@@ -232,7 +233,7 @@ func (s *shop) fillBatch() {
 		spec.Artifacts[0].Parts = append(spec.Artifacts[0].Parts, s.upload(part.String()))
 	}
 	must(t, errOf(s.Deploy(ctx, app, "count", wire.DeployRequest{FunctionSpec: spec, NoCheck: true})))
-	const paused = `{"function":"count","async":true,"paused":true,"max_age_ms":2592000000}`
+	const paused = `{"function":"count","async":true,"paused":true,"max_age_ms":2592000000,"per_group_max_concurrency":1,"per_group_rate":50}`
 	if status, response := s.send(s.node, "PUT /v1/apps/shop/triggers/calls", paused); status >= 300 {
 		t.Fatal(response)
 	}
@@ -241,6 +242,25 @@ func (s *shop) fillBatch() {
 	}}})))
 	call := &client.Call{App: app, Function: "count", RequestID: "pieces", Body: make([]byte, 7_000_000)}
 	must(t, errOf(s.InvokeAsync(ctx, call, client.AsyncOptions{})))
+}
+
+// fillGroups leaves a group with calls in every state but running. Two wait behind the trigger of fillBatch.
+func (s *shop) fillGroups() {
+	t, ctx := s.t, s.t.Context()
+	submit := func(function, id string, options client.AsyncOptions) {
+		options.Group = "acme"
+		must(t, errOf(s.Submit(ctx, &client.Call{App: app, Function: function, RequestID: id}, options)))
+	}
+	submit("greet", "acme-done", client.AsyncOptions{})
+	must(t, errOf(s.WaitGroup(ctx, app, "acme")))
+	submit("count", "acme-urgent", client.AsyncOptions{Priority: wire.PriorityHigh})
+	submit("count", "acme-draft-1", client.AsyncOptions{Key: "draft", Replace: true})
+	submit("count", "acme-draft-2", client.AsyncOptions{Key: "draft", Replace: true})
+	must(t, errOf(s.PutSource(ctx, app, "queue", "mail", wire.SourceSpec{}, 0)))
+	for _, e := range []wire.Event{{Text: "bad", Group: "acme"}, {Text: "low", Group: "acme", Priority: wire.PriorityLow}, {Text: "plain"}} {
+		must(t, errOf(s.Publish(ctx, app, "queue", "mail", wire.Publication{Event: e})))
+	}
+	must(t, s.Settle(ctx, app, "mail", wire.Settlement{Lease: s.receive("mail").Lease, Verdict: "dead"}))
 }
 
 // hasEveryKind checks that the state has a row of each kind that a snapshot can hold.
