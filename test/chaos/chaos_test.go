@@ -76,6 +76,7 @@ func runChaos(t *testing.T, given conditions, usual time.Duration) {
 	money := newBank(c, functions.path+"-bank")
 	money.open(length)
 	tables := c.typedTables(cl)
+	groups := c.tenants(cl)
 
 	l := startLoad(c, cl, seed)
 	defer l.finish()
@@ -93,6 +94,7 @@ func runChaos(t *testing.T, given conditions, usual time.Duration) {
 	}
 	workers.Go(func() { c.checkLinearizable(ctx) })
 	workers.Go(func() { tables.run(ctx) })
+	workers.Go(func() { groups.run(ctx) })
 	workers.Go(func() { c.flood(ctx) })
 	workers.Go(func() { c.recreateSources(ctx) })
 	locks := c.contend(ctx)
@@ -110,6 +112,7 @@ func runChaos(t *testing.T, given conditions, usual time.Duration) {
 	}
 	money.audit()
 	tables.audit()
+	groups.audit()
 	c.checkData(cl)
 	c.checkGrownData(c.client(c.leader()))
 	money.checkTimers()
@@ -249,6 +252,9 @@ func (c *cluster) deadLetters(cl *client.Client) (dead []history.Letter, err err
 		return nil, err
 	}
 	for _, q := range backlog.Queues {
+		if q.Name == tenantFunction { // tenants.audit accounts for those
+			continue
+		}
 		query := client.BrowseQuery{Dead: true, Max: 1000}
 		for more := q.Dead > 0; more; {
 			page, err := cl.Browse(ctx, "default", q.Kind, q.Name, query)

@@ -10,6 +10,8 @@
 // Every cluster here has grown: it has old data, disks of a fixed size, slow links and writers that
 // never stop (grown_test.go). recovery_test.go and full_test.go replace, upgrade and restore its nodes.
 //
+// groups_test.go checks that the counts of groups equal their calls afterwards.
+//
 // ephemeral_test.go adds rented machines, which come and go during maps and writes.
 //
 // workerfaults_test.go and alarm_test.go put the state of a Cloudflare Worker through faults.
