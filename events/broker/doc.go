@@ -18,6 +18,11 @@
 // earlier than on the leader. A new leader waits out those that may be unreported before it
 // delivers the older messages that need one. See docs/adr/0052-ordered-leases.md.
 //
+// # Turns
+//
+// The messages of a queue that have the same group and priority form a line. The next message comes from the line
+// of the highest priority that has waited longest for its turn. See docs/adr/0140-groups-take-turns.md.
+//
 // # Placement
 //
 // A message runs on the node that leases it, so the leader places it: choose picks one of the nodes

@@ -10,7 +10,7 @@ import (
 )
 
 // The next message comes from the line of the highest priority that has waited longest for its turn. A turn makes
-// one message ready, and passes those that cannot be delivered yet. See docs/adr/0130-groups-take-turns.md.
+// one message ready, and passes those that cannot be delivered yet. See docs/adr/0140-groups-take-turns.md.
 
 const (
 	// scanBatch is the most messages per read, and scanBudget is how many are read before yielding to other work.

@@ -63,6 +63,7 @@ nav:
           - Apps and releases: guides/apps.md
           - Events and triggers: guides/events.md
           - Background calls: guides/calls.md
+          - Groups: guides/groups.md
           - Tables: guides/tables.md
           - Buckets: guides/buckets.md
           - Domains: guides/domains.md
