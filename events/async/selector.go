@@ -49,7 +49,8 @@ func (s *Selector) matches(call *Status) bool {
 	return s.ErrorType == "" || failedWith(&call.Result, s.ErrorType)
 }
 
-// failedWith reports whether a call's last error has a type. Without a result, only the reason tells it.
+// failedWith reports whether a call's last error has a type. A call that waits for a retry has no result, and neither
+// has a dead letter after a day. Only their stored reasons tell the type, in the wording that every build has written.
 func failedWith(r *dispatch.Result, errorType string) bool {
 	var failure struct {
 		Type string `json:"errorType"`

@@ -3136,7 +3136,9 @@ type Bounds struct {
 	// How many keys expire, are swept or fire at a time.
 	Sweep int64 `protobuf:"varint,2,opt,name=sweep,proto3" json:"sweep,omitempty"`
 	// How many messages one redrive or trim affects, unless it lists them.
-	Bulk          int64 `protobuf:"varint,3,opt,name=bulk,proto3" json:"bulk,omitempty"`
+	Bulk int64 `protobuf:"varint,3,opt,name=bulk,proto3" json:"bulk,omitempty"`
+	// How long a group keeps the counts of its ended messages.
+	GroupMs       int64 `protobuf:"varint,4,opt,name=group_ms,json=groupMs,proto3" json:"group_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3188,6 +3190,13 @@ func (x *Bounds) GetSweep() int64 {
 func (x *Bounds) GetBulk() int64 {
 	if x != nil {
 		return x.Bulk
+	}
+	return 0
+}
+
+func (x *Bounds) GetGroupMs() int64 {
+	if x != nil {
+		return x.GroupMs
 	}
 	return 0
 }
@@ -4466,11 +4475,12 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\n" +
 	"CauseEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"M\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"h\n" +
 	"\x06Bounds\x12\x19\n" +
 	"\bdedup_ms\x18\x01 \x01(\x03R\adedupMs\x12\x14\n" +
 	"\x05sweep\x18\x02 \x01(\x03R\x05sweep\x12\x12\n" +
-	"\x04bulk\x18\x03 \x01(\x03R\x04bulk\"\xe7\x02\n" +
+	"\x04bulk\x18\x03 \x01(\x03R\x04bulk\x12\x19\n" +
+	"\bgroup_ms\x18\x04 \x01(\x03R\agroupMs\"\xe7\x02\n" +
 	"\aOutcome\x124\n" +
 	"\breceipts\x18\x01 \x03(\v2\x18.covey.events.v1.ReceiptR\breceipts\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x14\n" +

@@ -9,8 +9,8 @@ import (
 
 // bounds is the complete form of eventspb.Bounds.
 type bounds struct {
-	dedupMs     int64
-	sweep, bulk int
+	dedupMs, groupMs int64
+	sweep, bulk      int
 }
 
 // completeBounds fills in the absent fields of a transaction's bounds. These numbers are part of the
@@ -18,6 +18,7 @@ type bounds struct {
 func completeBounds(given *eventspb.Bounds) bounds {
 	return bounds{
 		dedupMs: cmp.Or(given.GetDedupMs(), 600_000),
+		groupMs: cmp.Or(given.GetGroupMs(), 86_400_000),
 		sweep:   int(cmp.Or(given.GetSweep(), 1000)),
 		bulk:    int(cmp.Or(given.GetBulk(), 10_000)),
 	}
@@ -26,7 +27,7 @@ func completeBounds(given *eventspb.Bounds) bounds {
 // Bounds returns this build's bounds, or nil if their absence means the same. Any of them may change
 // to another positive value: they reach Apply only in the transactions that this build proposes.
 func Bounds() *eventspb.Bounds {
-	own := &eventspb.Bounds{DedupMs: events.DedupWindow.Milliseconds(), Sweep: maxSweep, Bulk: maxBulk}
+	own := &eventspb.Bounds{DedupMs: events.DedupWindow.Milliseconds(), Sweep: maxSweep, Bulk: maxBulk, GroupMs: groupRetentionMs}
 	if completeBounds(own) == completeBounds(nil) {
 		return nil
 	}

@@ -11,7 +11,7 @@ import (
 // A group's record is written in the transactions that move its messages, so its counts are exact. Everything
 // else refers to it by an ID. IDs ascend, as do the turns, so serving many groups writes to few pages.
 
-// groupRetentionMs is how long a group keeps the counts of ended messages after its last one. It is part of the log's format.
+// groupRetentionMs is how long a group keeps the counts of ended messages after its last one.
 const groupRetentionMs = 24 * 60 * 60 * 1000
 
 // scopeOf returns the keyspace whose ID scopes the group names of a queue or a keyspace. It is dropped with its app.
@@ -41,7 +41,7 @@ func (w *writeTxn) openGroup(in, name string) uint64 {
 		id = w.newID()
 		w.put(groupNames, key, number(nil, id))
 		w.groups[id] = &storepb.Group{Scope: scope.GetId(), Name: name}
-		w.reviewGroupAt(id, w.after(groupRetentionMs))
+		w.reviewGroupAt(id, w.after(w.bounds.groupMs))
 	}
 	return id
 }
@@ -102,7 +102,7 @@ func (w *writeTxn) removeFromGroup(id, list uint64) {
 	share := shareOf(g, list)
 	share.Count--
 	if !share.GetDead() {
-		g.DeadlineMs = w.after(groupRetentionMs)
+		g.DeadlineMs = w.after(w.bounds.groupMs)
 	}
 	if share.GetCount() > 0 {
 		return
@@ -150,12 +150,12 @@ func (w *writeTxn) reviewGroup(id uint64) {
 	live := slices.ContainsFunc(g.GetShares(), func(s *storepb.Share) bool { return !s.GetDead() })
 	switch {
 	case live:
-		w.reviewGroupAt(id, w.after(groupRetentionMs))
+		w.reviewGroupAt(id, w.after(w.bounds.groupMs))
 	case g.GetDeadlineMs() > w.state.GetClockMs():
 		w.reviewGroupAt(id, g.GetDeadlineMs())
 	case len(g.GetShares()) > 0 || g.GetItems() > 0:
 		g.Succeeded, g.Failed, g.Cancelled = 0, 0, 0
-		w.reviewGroupAt(id, w.after(groupRetentionMs))
+		w.reviewGroupAt(id, w.after(w.bounds.groupMs))
 	default:
 		delete(w.groups, id)
 		w.remove(groups, number(nil, id))
