@@ -12,6 +12,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store"
+	"github.com/covey-dev/covey/events/window"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/fairshare"
 	"github.com/covey-dev/covey/internal/wake"
@@ -39,16 +40,18 @@ import (
 //	expiry.go      renewing leases, and settling lost ones
 //	remove.go      keeping purges and replacements away from leased messages
 type leaseManager struct {
-	store    *store.Store
-	policy   func(queue string) events.Policy
-	fleet    Fleet // may be nil
-	writer   *writer
-	now      func() time.Time // the replicated clock
-	wall     clock.Clock
-	slack    func(node string) time.Duration // may be nil
-	log      zerolog.Logger
-	counters *counters
-	path     string // the journal's path
+	store  *store.Store
+	policy func(queue string) events.Policy
+	fleet  Fleet // may be nil
+	writer *writer
+	now    func() time.Time // the replicated clock
+	wall   clock.Clock
+	slack  func(node string) time.Duration // may be nil
+	log    zerolog.Logger
+	// neighbors has an entry for each app that has had a queue.
+	neighbors map[string]*window.Neighbors
+	counters  *counters
+	path      string // the journal's path
 
 	wake chan struct{} // capacity 1: the inbox is not empty
 	done chan struct{} // closed when run has returned

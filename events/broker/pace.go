@@ -59,9 +59,21 @@ func (l *leaseManager) bucket(q *queueState, r events.Rate) *tokenBucket {
 	return l.buckets[r.Function]
 }
 
+// neighborsOf returns what the windows of a new queue's app know of each other.
+func (l *leaseManager) neighborsOf(queue string) *window.Neighbors {
+	_, app, _, _ := events.Split(queue)
+	if l.neighbors[app] == nil {
+		if l.neighbors == nil {
+			l.neighbors = map[string]*window.Neighbors{}
+		}
+		l.neighbors[app] = new(window.Neighbors)
+	}
+	return l.neighbors[app]
+}
+
 // load describes the queue's calls to its window.
 func (q *queueState) load() window.Load {
-	return window.Load{Running: q.calls, CPUs: q.cpus, Timeout: q.timeout}
+	return window.Load{Running: q.calls, CPUs: q.cpus, Timeout: q.timeout, Neighbors: q.neighbors}
 }
 
 // admits reports whether the window and the rate let a message's call begin. nodes are those that may run it.
@@ -139,6 +151,7 @@ func (l *leaseManager) endCall(c *messageLease, s *eventspb.Settle) {
 	call := window.Call{Ran: time.Duration(s.GetRanUs()) * time.Microsecond, CPU: time.Duration(max(s.GetCpuUs(), 0)) * time.Microsecond}
 	switch {
 	case s == nil, s.GetVerdict() == eventspb.Verdict_VERDICT_RELEASE:
+	case call.Ran <= 0 && s.GetVerdict() == eventspb.Verdict_VERDICT_DONE: // it needed no call, as after a filter
 	case call.Ran <= 0:
 		call.Outcome = window.Failed
 	case s.GetCrashed():

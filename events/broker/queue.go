@@ -44,7 +44,9 @@ type queueState struct {
 	groupHold    hold
 	// window limits calls, which counts the leased batches whose calls have not ended. cpus and timeout are
 	// those of the message that it was last asked about.
-	window      window.Window
+	window window.Window
+	// neighbors is shared by the queues of an app, which are likely to share its databases.
+	neighbors   *window.Neighbors
 	calls, cpus int
 	timeout     time.Duration
 	hold        hold
@@ -69,6 +71,7 @@ func (l *leaseManager) queue(name string) *queueState {
 			leases: map[uint64]*messageLease{}, held: map[string]int{}, released: map[uint64]bool{}, busyKeys: map[string]int{},
 			reserved: map[reservationKey]*reservation{}, replaceable: map[string][]uint64{}, groups: map[uint64]*groupState{},
 		}
+		q.neighbors = l.neighborsOf(name)
 		l.queues[name] = q
 		q.barrier = l.firstBarrier(name)
 	}

@@ -3,6 +3,7 @@ package eventstest
 
 import (
 	"context"
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/peernet"
 	"github.com/covey-dev/covey/cluster/raftgroup"
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/internal/clock"
@@ -60,7 +62,7 @@ func Start(dir string, policy func(name string) events.Policy, wall clock.Clock)
 		return nil, nil, err
 	}
 	b, err := broker.Open(broker.Config{
-		Group: group, Policy: policy, Clock: wall,
+		Group: group, Policy: policy, Clock: wall, Fleet: largeNode{},
 		Dates:           func() (time.Time, bool) { return wall.Now(), true },
 		ShouldBootstrap: func(context.Context) (bool, error) { return true, nil },
 		RequireFeatures: func(context.Context, []string) error { return nil },
@@ -115,3 +117,10 @@ func soleVoter(dir string) (raftgroup.Config, error) {
 	})
 	return g, err
 }
+
+// largeNode is a broker.Fleet with so many CPUs that a queue's window lets a test's calls begin at once.
+type largeNode struct{}
+
+func (largeNode) Warm(string, state.VersionKey) bool { return false }
+func (largeNode) CPUs(string) int                    { return 64 }
+func (largeNode) Holders([sha256.Size]byte) []string { return nil }

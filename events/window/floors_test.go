@@ -2,7 +2,9 @@ package window_test
 
 import (
 	"fmt"
+	"math"
 	"math/rand/v2"
+	"strings"
 	"testing"
 	"time"
 )
@@ -45,6 +47,7 @@ func TestQueuesShareAPool(t *testing.T) {
 		"8 places, 200 ms":        {queues: 2, calls: 10_000, length: even(200 * ms), pool: pool(8, 8), timeout: timeout},
 		"8 places, short timeout": {queues: 2, calls: 7000, length: even(200 * ms), pool: pool(8, 8), timeout: 8 * time.Second},
 		"24 places, skewed":       {queues: 2, calls: 20_000, length: skewed(200 * ms), pool: pool(24, 24), timeout: timeout},
+		"20 places, 2 s":          {queues: 2, calls: 4000, length: even(2 * time.Second), pool: pool(20, 20), timeout: timeout},
 		"100 places, 50 ms":       {queues: 2, calls: 50_000, length: even(50 * ms), pool: pool(100, 100), timeout: timeout},
 	}, func(_ workload, got report) bool {
 		return got.timeouts == 0 && got.busy >= 0.8 && got.mean <= 4*got.length
@@ -54,10 +57,60 @@ func TestQueuesShareAPool(t *testing.T) {
 func TestNoCallTimesOutInAPoolOfManyQueues(t *testing.T) {
 	const timeout = 30 * time.Second
 	each(t, map[string]workload{
-		"two, 2 s":      {queues: 2, calls: 4000, length: even(2 * time.Second), pool: pool(20, 20), timeout: timeout},
 		"three, 500 ms": {queues: 3, calls: 8000, length: even(500 * ms), pool: pool(16, 16), timeout: timeout},
 		"eight, 200 ms": {queues: 8, calls: 12_000, length: even(200 * ms), pool: pool(32, 32), timeout: timeout},
 	}, func(_ workload, got report) bool { return got.timeouts == 0 && got.busy >= 0.8 })
+}
+
+// randomPool returns backlogs that share a pool. The first calls of all queues, which begin before any result, fit into the timeout.
+func randomPool(seed uint64) workload {
+	r := rand.New(rand.NewPCG(seed, 7))
+	between := func(low, high float64) float64 { return low * math.Pow(high/low, r.Float64()) }
+	w := workload{queues: []int{1, 2, 2, 2, 3, 8}[r.IntN(6)], cpus: []int{2, 6, 12}[r.IntN(3)], refuses: r.IntN(5) == 0}
+	length := time.Duration(between(0.05, 5) * float64(time.Second))
+	timeout := []time.Duration{10 * time.Second, 30 * time.Second, 5 * time.Minute}[r.IntN(3)]
+	places := int(between(float64(w.queues*w.cpus)/2, 200)) + 1
+	w.pool = pool(places, places)
+	w.timeout = max(timeout, 6*length, 2*length*time.Duration(5*w.queues*w.cpus)/time.Duration(places))
+	switch r.IntN(3) {
+	case 0:
+		w.length = even(length)
+	case 1:
+		w.length = func(r *rand.Rand, _ int) time.Duration {
+			return time.Duration(float64(length) * min(math.Exp(0.7*r.NormFloat64()), 4))
+		}
+		w.timeout = max(w.timeout, 20*length)
+	case 2:
+		w.length = either(length/10, length)
+	}
+	w.calls = min(max(150*places, int(60*float64(places)/length.Seconds()))/w.queues, 15_000)
+	return w
+}
+
+// A window can be misled for a while by the chance of its first few calls, so one backlog in 50 may be slower than the floor.
+func TestRandomPoolsStayBusyAndNoCallTimesOut(t *testing.T) {
+	t.Parallel()
+	const workloads = 100
+	var slow []string
+	for seed := range uint64(workloads) {
+		w := randomPool(seed)
+		got := w.run(seed, 0)
+		name := fmt.Sprintf("seed %d, %d queues, calls of %v: %v", seed, w.queues, got.length, got)
+		if got.timeouts > 0 || got.busy < 0.8 || got.mean > 10*got.length {
+			t.Error(name)
+		}
+		if w.queues <= 2 && got.mean > 4*got.length {
+			slow = append(slow, name)
+		}
+	}
+	if len(slow) > workloads/50 {
+		t.Errorf("calls take over four times as long as without a crowd:\n%s", strings.Join(slow, "\n"))
+	}
+}
+
+func TestAnUnrelatedQueueRampsUpBesideACrowdedOne(t *testing.T) {
+	w := workload{queues: 2, calls: 20_000, length: even(200 * ms), pool: pool(8, 8), timeout: 30 * time.Second, unpooled: 1}
+	each(t, map[string]workload{"200 ms": w}, func(_ workload, got report) bool { return got.most >= 2000 && got.timeouts == 0 })
 }
 
 func TestMostEventsWaitInsteadOfBeingRefused(t *testing.T) {

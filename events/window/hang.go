@@ -38,6 +38,9 @@ func (h *hang) outage(now time.Time, l Load) bool {
 // grow lends further places if the limit is reached. usual is how long a call takes.
 func (h *hang) grow(now time.Time, l Load, limit int, usual time.Duration) {
 	wait := min(max(l.Timeout/2, 4*usual), l.Timeout)
+	if usual == 0 { // the calls may well need half of their timeout
+		wait = 3 * l.Timeout / 4
+	}
 	if h.since.IsZero() || now.Sub(h.since) < wait || l.Running < limit+h.lent || now.Sub(h.grown) < l.Timeout/doublings {
 		return
 	}

@@ -31,22 +31,22 @@ func (f *refusals) resting(now time.Time, running int) int {
 	return len(f.rests)
 }
 
-// observe learns from a round. Unless the verdict is undecided, it returns the next limit.
-func (f *refusals) observe(r result, atFloor bool) (float64, verdict) {
+// observe learns from a round. If it returns a size, crowded says whether too many calls caused the failures, or the inputs did.
+func (f *refusals) observe(r result, atFloor bool) (size float64, crowded bool) {
 	first := f.first
 	share := r.failureShare()
 	noise := 2 * math.Sqrt(f.usual*(1-f.usual)/(r.calls+r.failures))
 	if r.failures < minFailures || share < f.usual+minExcess+noise {
 		f.first = result{}
 		f.usual -= max(f.usual-share, 0) * r.calls / (r.calls + 20) // a small sample says little
-		return 0, undecided
+		return 0, false
 	}
 	if atFloor || r.peak <= 0.75*first.peak && share > 0.75*first.failureShare() { // the inputs fail
 		*f = refusals{usual: share, rests: f.rests}
-		return max(first.peak, r.peak), inputs
+		return max(first.peak, r.peak), false
 	}
 	if first.peak == 0 {
 		f.first = r
 	}
-	return math.Ceil(r.peak * (1 - share) / (1 - f.usual)), crowded
+	return math.Ceil(r.peak * (1 - share) / (1 - f.usual)), true
 }

@@ -6,9 +6,15 @@ import (
 	"time"
 )
 
+// slack is added to the time that calls may take. Shorter delays are the nodes' own, and say nothing about a dependency.
+const slack = 10 * time.Millisecond
+
 // A round's sample has at least minCalls, and minShare of the running calls. It is open for at least minSpan. The
 // calls that a leap lets begin are enough, so that round takes only as long as they do.
-const minCalls, minShare, minSpan = 4, 0.6, 25 * time.Millisecond
+const minCalls, minShare, minSpan = 4, 0.35, 25 * time.Millisecond
+
+// If calls differ in length, a sample has manyCalls, or half as many after maxSpan.
+const manyCalls, maxSpan = 20, 2 * time.Second
 
 // overdue is how many times the mean a call must have run before a round ends without it. It has then waited for another.
 const overdue = 1.25
@@ -17,6 +23,8 @@ const overdue = 1.25
 // to end, which would be the short ones. Times are in seconds, and count from start.
 type round struct {
 	start time.Time
+	// varied means that calls have differed in length, in this round or an earlier one.
+	varied bool
 	// sealed means that the sample is complete. joined is when its last call began, and peak the most that ran until then.
 	sealed bool
 	joined float64
@@ -24,9 +32,9 @@ type round struct {
 	// began holds when each of the sample's running calls began, and took how long each finished one ran.
 	began, took moments
 	// held sums up the time between Begin and End of the finished ones. It includes waiting on a node, and storing.
-	held     float64
-	shortest float64
-	timeouts int
+	held              float64
+	shortest, longest float64
+	timeouts          int
 	// failures counts the sample's calls that have failed. They leave it.
 	failures int
 	// succeeded also counts calls outside the sample, and cpu is their CPU time.
@@ -46,20 +54,34 @@ func (m *moments) add(weight, x float64) {
 // result is what a round has measured.
 type result struct {
 	peak float64
-	// calls is the size of the sample, and failures how many further ones have failed.
+	// calls is the size of the sample, and failures how many calls have failed or timed out.
 	calls, failures float64
-	// mean is the duration of a call, and margin twice its standard error.
-	mean, margin  float64
-	shortest, cpu float64
+	// mean, shortest and longest are durations of calls, and cpu is their mean CPU time. margin is twice the mean's standard error.
+	mean, margin, shortest, longest, cpu float64
 	// throughput is in successful calls per second.
 	throughput   float64
 	mostTimedOut bool
+	// others is the neighbors' slowdown.
+	others float64
+	// suspect means that a neighbor may be keeping the calls waiting.
+	suspect bool
 }
 
 func (r result) high() float64 { return r.mean + r.margin }
 func (r result) low() float64  { return max(r.mean-r.margin, r.shortest) }
 
 func (r result) failureShare() float64 { return r.failures / (r.calls + r.failures) }
+
+// computing returns how long a call may have waited for a CPU. The nodes limit that.
+func (r result) computing(l Load) float64 { return r.peak * r.cpu / float64(max(l.CPUs, 1)) }
+
+// excess returns the duration that neither chance nor the nodes can explain.
+func (r result) excess(l Load) float64 { return r.low() - r.computing(l) - slack.Seconds() }
+
+// same reports whether two rounds may have measured the same duration.
+func (r result) same(other result) bool {
+	return r.low() <= steady*other.high() && other.low() <= steady*r.high()
+}
 
 // join reports whether a call that begins is part of the sample.
 func (r *round) join(now time.Time, running int) bool {
@@ -94,22 +116,41 @@ func (r *round) end(now time.Time, running int, sampled bool, began time.Time, c
 		r.took.add(1, t)
 		r.held += max(now.Sub(began).Seconds(), t)
 		r.shortest = min(cmp.Or(r.shortest, t), t)
+		r.longest = max(r.longest, t)
 		if c.Outcome == TimedOut {
 			r.timeouts++
 		}
 	}
 	calls := int(r.began.n + r.took.n)
-	r.sealed = calls >= minCalls && (r.sealed || c.timed() && float64(calls) >= minShare*float64(running) && now.Sub(r.start) >= minSpan)
+	span := now.Sub(r.start)
+	least := minCalls
+	r.varied = r.varied || r.longest > 3*r.shortest
+	if r.varied {
+		least = manyCalls
+		if span > maxSpan {
+			least /= 2
+		}
+	}
+	complete := c.timed() && float64(calls) >= minShare*float64(running) && span >= minSpan
+	if r.sealed {
+		r.sealed = calls >= minCalls // failed calls leave the sample
+	} else {
+		r.sealed = complete && calls >= least
+	}
 }
 
-// result returns false until most of the sample's work is done. A few long calls count with their age so far.
-func (r *round) result(now time.Time) (result, bool) {
+// result returns false until most of the sample's work is done. A few long calls count with their age so far, once
+// they have outlasted the previous round's longest.
+func (r *round) result(now time.Time, longest float64) (result, bool) {
 	if !r.sealed || r.took.n == 0 {
 		return result{}, false
 	}
 	t := now.Sub(r.start).Seconds()
+	if small := r.took.n < 2*manyCalls; small && r.varied && r.began.n > r.took.n/10 { // leaving out so many would make the calls seem quick
+		longest = max(longest, 3*r.longest)
+	}
 	ages := r.began.n*t - r.began.sum
-	if r.began.n > 0 && (ages > r.held || t-r.joined < overdue*r.held/r.took.n) {
+	if r.began.n > 0 && (ages > r.held || t-r.joined < overdue*max(r.held/r.took.n, longest)) {
 		return result{}, false
 	}
 	ran := r.took.sum / r.held // the part of its age for which a call has run
@@ -120,9 +161,10 @@ func (r *round) result(now time.Time) (result, bool) {
 	if r.began.n == 0 && mean <= overdue*r.shortest { // none has waited, so Little's law also covers the calls that still run
 		throughput = max(throughput, float64(r.peak)/mean)
 	}
+	variance := max(squares/n-mean*mean, 0)/(n-1) + mean*mean/(4*n*n) // a few calls may be alike by chance
 	return result{
-		peak: float64(r.peak), calls: n, failures: float64(r.failures),
-		mean: mean, margin: 2 * math.Sqrt(max(squares/n-mean*mean, 0)/(n-1)), shortest: r.shortest,
+		peak: float64(r.peak), calls: n - float64(r.timeouts), failures: float64(r.failures + r.timeouts),
+		mean: mean, margin: 2 * math.Sqrt(variance), shortest: r.shortest, longest: max(r.longest, mean),
 		cpu: r.cpu / float64(max(r.succeeded, 1)), throughput: throughput, mostTimedOut: float64(2*r.timeouts) > r.took.n,
 	}, true
 }

@@ -30,6 +30,8 @@ type workload struct {
 
 	queues, cpus int // by default 1 and 6
 	places       int // how many calls the nodes' memory allows, by default ceiling
+	// unpooled is how many of the last queues do not use the pool.
+	unpooled int
 	// refuses means that the pool fails a call at once if it has no place.
 	refuses bool
 	// bad selects the inputs that never succeed. They need no place in the pool, and fail after failsAfter.
@@ -86,6 +88,7 @@ type simulation struct {
 	workload
 	report
 	random      *rand.Rand
+	neighbors   window.Neighbors
 	fixed       int
 	now         time.Duration
 	all         []*queue
@@ -141,7 +144,7 @@ func (w workload) run(seed uint64, fixed int) report {
 func (s *simulation) isBad(i int) bool { return s.bad != nil && s.bad(i) }
 func (s *simulation) clock() time.Time { return time.Unix(1e9, 0).Add(s.now) }
 func (s *simulation) load(q *queue) window.Load {
-	return window.Load{Running: q.running, CPUs: s.cpus, Timeout: s.timeout}
+	return window.Load{Running: q.running, CPUs: s.cpus, Timeout: s.timeout, Neighbors: &s.neighbors}
 }
 
 // begin starts the calls that the limit allows, with a third of them for retries. It returns when to try again.
@@ -170,6 +173,9 @@ func (s *simulation) begin(q *queue) time.Duration {
 		switch {
 		case s.isBad(c.input):
 			c.ends, c.fails = s.now+min(s.failsAfter, s.timeout), true
+			heap.Push(&s.begun, c)
+		case slices.Index(s.all, q) >= s.queues-s.unpooled:
+			c.ends = s.now + c.length
 			heap.Push(&s.begun, c)
 		case s.refuses && s.inPool >= s.pool(s.now):
 			c.ends, c.fails = s.now+5*ms, true

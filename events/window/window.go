@@ -7,15 +7,8 @@ import (
 )
 
 const (
-	// slack is added to the time that calls may take. Shorter delays are the nodes' own, and say nothing about a dependency.
-	slack = 10 * time.Millisecond
-	// leap is the growth while more calls have been no slower: in each round, or within leapTime if
-	// that is shorter. It also applies before the first result. Both match the ramp of a node.
-	leap, leapTime = 5, 6 * time.Second
-	// After a crowd has done harm, the limit grows by at most waryGain for waryRounds.
-	waryGain, waryRounds = 1.3, 8
-	// steady is how much slower counts as no slower.
-	steady = 1.1
+	// leapTime is how long a new window takes to leap while no call has finished.
+	leapTime = 6 * time.Second
 	// patience is how long a full window waits for a call to end before it grows anyway.
 	patience = 30 * time.Second
 	// forgetAfter is the pause after which the next backlog begins anew, because its inputs may differ.
@@ -28,10 +21,12 @@ const (
 type Load struct {
 	// Running counts those that have begun and not ended.
 	Running int
-	// CPUs counts the CPUs that may run them. The window has at least one call for each.
+	// CPUs counts the CPUs that may run them. The window has one call for each, unless fewer have been quicker.
 	CPUs int
 	// Timeout is the longest that one may run.
 	Timeout time.Duration
+	// Neighbors is shared by the windows whose calls may use the same pools. It may be nil.
+	Neighbors *Neighbors
 }
 
 // Outcome says how a call has ended.
@@ -68,17 +63,16 @@ type Ticket struct {
 type Window struct {
 	// limit is 0 until a call has finished.
 	limit float64
-	base  baseline
-	// wary counts the rounds that remain of waryRounds.
-	wary int
-	// round measures the current limit, and rounds numbers it. last is the previous round's result.
-	round  round
-	rounds uint64
-	last   result
+	// round measures the current limit, which was set at resized. rounds numbers it.
+	round   round
+	rounds  uint64
+	resized time.Time
+	search  search
+	probe   probe
 	// latest is how long the latest success took. A crowd slows the calls that succeed, but an input that hangs does not.
 	latest time.Duration
-	// timedOut is set once a call has timed out in a crowd.
-	timedOut bool
+	// recent is a moving average of the successes' durations.
+	recent time.Duration
 	// progress is when a call last ended or, in an empty window, began.
 	progress time.Time
 	hang     hang
@@ -95,8 +89,8 @@ func (w *Window) Limit(now time.Time, l Load) int {
 		return max(l.CPUs, 1)
 	}
 	limit := w.places(now, w.own(now, l)) - w.refusals.resting(now, l.Running)
-	if !w.slowed(l) {
-		w.hang.grow(now, l, limit, seconds(w.base.seconds))
+	if _, wait := l.Neighbors.crowd(now, w); !w.slowed(l) && wait < l.Timeout/4 {
+		w.hang.grow(now, l, limit, cmp.Or(w.usual(), w.latest))
 	}
 	return limit + w.hang.lent
 }
@@ -107,33 +101,44 @@ func (w *Window) own(now time.Time, l Load) Load {
 	return l
 }
 
+// usual returns how long the calls of the latest round took, or 0.
+func (w *Window) usual() time.Duration { return seconds(w.search.last.mean) }
+
 // slowed reports whether calls are so slow that one which waits for another times out.
 func (w *Window) slowed(l Load) bool { return w.latest > l.Timeout/2 }
 
 // places returns the number of the window's own places.
 func (w *Window) places(now time.Time, l Load) int {
 	quiet := now.Sub(w.progress)
-	floor := max(l.CPUs, 1)
-	wait := max(patience, seconds(4*w.base.seconds))
-	stalled := quiet > wait && w.hang.timeouts(now, l) < 1 && l.Timeout > wait
-	switch {
-	case w.limit == 0 && l.Running == 0:
-		return floor
-	case w.limit == 0 && stalled: // calls that wait for minutes must not wait for each other
-		return math.MaxInt32
-	case w.limit == 0:
-		return ramp(l, quiet)
-	case l.Running >= int(w.limit) && stalled: // they differ from the earlier ones
+	wait := max(patience, 4*w.usual())
+	full := l.Running > 0 && l.Running >= int(w.limit)
+	mayTakeLong := l.Timeout > leap*wait && w.hang.timeouts(now, l) < 1
+	if full && mayTakeLong && quiet > wait { // calls that take minutes must not wait for each other
 		w.limit = leap * float64(l.Running)
+		w.search = search{}
+		w.probe = probe{}
 		w.progress = now
 	}
+	if w.limit == 0 {
+		if l.Running == 0 {
+			quiet = 0
+		}
+		return w.ramp(now, l, quiet)
+	}
 	w.advance(now, l)
-	return max(int(w.limit), floor)
+	floor := l.CPUs
+	if w.probe.running() || w.probe.helped {
+		floor = min(floor, max(floor/4, 2)) // a pool may have fewer places than the cluster has CPUs
+	}
+	return max(int(w.limit), floor, 1)
 }
 
-// ramp returns how many calls may run after so long without a measurement.
-func ramp(l Load, d time.Duration) int {
-	return int(math.Round(float64(max(l.CPUs, 1)) * min(1+(leap-1)*d.Seconds()/leapTime.Seconds(), leap)))
+// ramp returns how many calls may run after so long without a measurement. It begins slowly, because those calls may yet compute together.
+func (w *Window) ramp(now time.Time, l Load, d time.Duration) int {
+	if slowdown, _ := l.Neighbors.crowd(now, w); slowdown > tolerance {
+		d = seconds(d.Seconds() / (slowdown * slowdown))
+	}
+	return int(math.Round(float64(max(l.CPUs, 1)) * min(1+(leap-1)*math.Pow(d.Seconds()/leapTime.Seconds(), 2), leap)))
 }
 
 // Recheck returns when a limit that holds calls back may have risen.
@@ -155,7 +160,7 @@ func (w *Window) Hanging(now time.Time, l Load) time.Duration {
 
 // Base returns how long a call takes without a crowd, and how long the latest ones took. Both are 0 while unknown.
 func (w *Window) Base() (base, latest time.Duration) {
-	return seconds(w.base.seconds), seconds(w.last.mean)
+	return seconds(w.search.tolerated / tolerance), w.usual()
 }
 
 // Begin records that a call begins. l does not count it yet.
@@ -166,7 +171,10 @@ func (w *Window) Begin(now time.Time, l Load) Ticket {
 	if w.hang.since.IsZero() {
 		w.hang.since = now
 	}
-	if !w.round.join(now, w.own(now, l).Running+1) {
+	running := w.own(now, l).Running + 1
+	// The first calls of a larger crowd do not wait for all of it.
+	early := float64(running) < 0.6*w.limit && now.Sub(w.resized) < w.usual()/4
+	if early || !w.round.join(now, running) {
 		return Ticket{began: now}
 	}
 	return Ticket{round: w.rounds + 1, began: now}
@@ -176,6 +184,8 @@ func (w *Window) Begin(now time.Time, l Load) Ticket {
 func (w *Window) End(now time.Time, l Load, t Ticket, c Call) {
 	if c.Outcome == Succeeded {
 		w.latest = c.Ran
+		w.recent = (7*cmp.Or(w.recent, c.Ran) + c.Ran) / 8
+		l.Neighbors.note(w)
 	}
 	if w.slowed(l) { // the calls did not hang, so their places are the window's own
 		w.limit += float64(min(w.hang.lent, l.Running))
@@ -189,90 +199,72 @@ func (w *Window) End(now time.Time, l Load, t Ticket, c Call) {
 	if c.Outcome == TimedOut && !w.slowed(l) {
 		c.Outcome = Failed
 	}
-	if until := t.began.Add(min(cmp.Or(seconds(w.base.seconds), w.latest, firstRest), longestRest)); c.Outcome == Failed && until.After(now) {
+	if until := t.began.Add(min(cmp.Or(w.usual(), w.latest, firstRest), longestRest)); c.Outcome == Failed && until.After(now) {
 		w.refusals.rests = append(w.refusals.rests, until)
 	}
-	w.timedOut = w.timedOut || c.Outcome == TimedOut
+	w.search.timedOut = w.search.timedOut || c.Outcome == TimedOut
 	if w.limit == 0 && c.timed() { // the first round takes about another call's time
-		w.limit = float64(max(own.Running, ramp(l, 2*c.Ran)))
+		w.limit = float64(max(own.Running, w.ramp(now, l, 2*c.Ran)))
 	}
 	w.round.end(now, own.Running, t.round == w.rounds+1, t.began, c)
 	w.advance(now, own)
 }
 
-// advance sets the next limit if the round is over.
+// advance sets the next limit if the round is over, or a probe is due.
 func (w *Window) advance(now time.Time, l Load) {
-	r, over := w.round.result(now)
-	if !over {
-		return
+	if r, over := w.round.result(now, w.search.last.longest); over {
+		w.resize(now, w.next(now, r, l))
 	}
-	w.limit = max(w.next(r, l), float64(l.CPUs), 1)
-	w.last = r
-	w.round = round{}
+	if last := w.search.last; w.probe.isDue(now) {
+		w.probe.begin(last)
+		w.search.raised = false
+		w.resize(now, min(w.limit, last.peak)*depth)
+	}
+}
+
+// resize begins a round.
+func (w *Window) resize(now time.Time, limit float64) {
+	w.resized = now
+	w.limit = min(max(math.Round(limit), 1), math.MaxInt32)
+	w.round = round{varied: w.round.varied}
 	w.rounds++
 }
 
 // next returns the limit after a round.
-func (w *Window) next(r result, l Load) float64 {
-	atFloor := r.peak <= float64(l.CPUs)
+func (w *Window) next(now time.Time, r result, l Load) float64 {
 	if r.mostTimedOut {
-		w.base.slow = result{}
-		if atFloor { // no crowd has caused that
+		if r.peak <= float64(l.CPUs) { // no crowd has caused that
 			w.latest = 0
 		}
 		return r.peak / 2
 	}
-	w.wary = max(w.wary-1, 0)
-	before := w.base.slow.peak
-	least := 0.5 // until shrinking has been seen to help
-	switch w.base.observe(r, w.last, atFloor) {
-	case inputs:
-		w.wary = 0
-		return before
-	case crowded:
-		w.wary = waryRounds
-		least = 0
-	case undecided:
+	r.others, _ = l.Neighbors.crowd(now, w)
+	r.suspect = l.Neighbors.suspect(w, r)
+	if w.probe.running() {
+		return w.probe.next(now, r, &w.search, l)
 	}
-	switch limit, v := w.refusals.observe(r, atFloor); v {
-	case inputs:
-		w.wary = 0
-		return limit
-	case crowded:
-		w.wary = waryRounds
-		return limit
-	case undecided:
-	}
-	// Calls may wait that long for CPUs. Their nodes limit it, and repeat those that time out for it.
-	computing := r.peak * r.cpu / float64(max(l.CPUs, 1))
-	safe := min((w.base.seconds+l.Timeout.Seconds())/2+computing, l.Timeout.Seconds())
-	gain := min(w.base.tolerated()+computing+slack.Seconds(), safe) / r.low()
-	grown := r.peak > steady*w.last.peak
-	if gain < 1 {
-		if w.base.slow.peak == 0 && !grown { // the first calls of a larger crowd did not wait for all of it
-			w.base.slow = r
+	if size, crowded := w.refusals.observe(r, r.peak <= float64(l.CPUs)); size > 0 {
+		if crowded {
+			w.search.gain = 0
+			w.search.wary = true
 		}
-		if w.base.guessed {
-			w.wary = waryRounds
-		}
-		return math.Ceil(min(w.limit, r.peak) * w.base.shrink(gain, least))
+		return size
 	}
-	w.base.slow = result{}
-	switch {
-	case w.wary > 0:
-		gain = min(gain, waryGain)
-	case grown && r.mean <= steady*w.base.seconds+computing+slack.Seconds():
-		gain = math.Pow(leap, max(r.mean/leapTime.Seconds(), 1))
-	default:
-		gain = min(gain, tolerance)
+	size, crowded := w.search.next(r, l)
+	if crowded && w.search.unproven > 0 && r.peak > float64(l.CPUs) {
+		w.probe.begin(r)
+		w.probe.first = true
+		size = min(size, w.search.unproven) / 2
+		w.search.unproven = 0
+		return size
 	}
-	// Even if no more calls finish than now, none may time out. But one that needs over half of its timeout
-	// cannot wait for another, so no step would be small enough.
-	most := r.throughput * safe
-	if r.shortest > l.Timeout.Seconds()/2 && !w.timedOut {
-		most = math.Inf(1)
+	if crowded && (w.search.raised || r.others > 1) {
+		w.probe.schedule(now, r)
 	}
-	return max(w.limit, math.Floor(min(r.peak*gain+0.5, most, math.MaxInt32)))
+	if size > r.peak {
+		size = max(size, r.peak+1, w.limit)
+	}
+	return size
 }
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }

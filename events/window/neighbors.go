@@ -1,0 +1,64 @@
+package window
+
+import "time"
+
+// maxNeighbors bounds the work for each lease. Queues that share a pool all wait alike, so a few are enough.
+const maxNeighbors = 16
+
+// Neighbors lets the windows of queues that may share a pool see how long each other's calls wait. A queue that begins
+// while another keeps a line in that pool would otherwise take the wait for the duration of its own calls.
+// The zero value is ready for use, and a nil one knows nothing. It is not safe for concurrent use.
+type Neighbors struct {
+	crowded map[*Window]struct{}
+}
+
+// note remembers a window whose calls are slower than without a crowd.
+func (n *Neighbors) note(w *Window) {
+	if n == nil || len(n.crowded) >= maxNeighbors || w.slowdown() == 1 {
+		return
+	}
+	if n.crowded == nil {
+		n.crowded = map[*Window]struct{}{}
+	}
+	n.crowded[w] = struct{}{}
+}
+
+// crowd returns the highest slowdown among the other windows, which is at least 1, and the longest that their calls wait.
+// If those use other pools, w only begins more warily.
+func (n *Neighbors) crowd(now time.Time, w *Window) (slowdown float64, wait time.Duration) {
+	slowdown = 1
+	if n == nil {
+		return slowdown, 0
+	}
+	for other := range n.crowded {
+		own := other.slowdown()
+		if now.Sub(other.progress) > other.recent+maxSpan {
+			delete(n.crowded, other)
+		} else if other != w {
+			slowdown = max(slowdown, own)
+			wait = max(wait, seconds(other.recent.Seconds()*(1-1/own)))
+		}
+	}
+	return slowdown, wait
+}
+
+// suspect reports whether another window may cause the wait in a round: it is larger, and its calls are slowed and take about as long.
+func (n *Neighbors) suspect(w *Window, r result) bool {
+	if n == nil {
+		return false
+	}
+	for other := range n.crowded {
+		if other != w && other.limit > r.peak && other.recent.Seconds() > r.mean/2 {
+			return true
+		}
+	}
+	return false
+}
+
+// slowdown returns how many times as long as without a crowd the window's latest calls have taken, and at least 1.
+func (w *Window) slowdown() float64 {
+	if w.search.tolerated == 0 {
+		return 1
+	}
+	return max(tolerance*(w.recent-slack).Seconds()/w.search.tolerated, 1)
+}
