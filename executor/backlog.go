@@ -3,37 +3,16 @@ package executor
 import (
 	"errors"
 	"fmt"
-	"math"
 	"time"
 
 	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/plugins"
 )
 
-// This file has what the executor adds to scale.Pool for backlogs. See docs/adr/0101-admission-by-cost.md.
+// This file has what the executor adds to scale.Pool for backlogs. See events/DESIGN.md.
 
 // backlogDivisor lowers the CPU weight of an instance that runs only a backlog, so that clients' calls come first.
 const backlogDivisor = 8
-
-// Room returns how many further events of a version this node would take now. Call it only while events are
-// waiting in their broker, because it tells the pool that they are.
-func (e *Executor) Room(spec *Spec) int {
-	free := math.MaxInt
-	if spec.Capped { // the function's other versions use the same share
-		l := e.functionLimiters.of(e, spec.Key)
-		free = max(l.share()-int(l.running.Load()), 0)
-	}
-	p := (*e.pools.Load())[spec.Key]
-	if p == nil { // its first event creates the pool
-		return min(1, free)
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.unpreparedLocked() {
-		return 0
-	}
-	return min(p.core.Room(time.Now()), free)
-}
 
 // PushBack slows down a version's backlog on this node, because a function that it calls has a queue.
 func (e *Executor) PushBack(key Key) {

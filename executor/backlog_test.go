@@ -35,7 +35,7 @@ func onTwoCPUs(t *testing.T, computing bool, test func(*testing.T, *rig)) {
 	})
 }
 
-// offer offers events for a while, as the dispatcher does. It returns the results of the admitted ones.
+// offer forwards events for a while, as other nodes do. It returns the results of the admitted ones.
 func (r *rig) offer(t *testing.T, spec *Spec, id string, length time.Duration) (admitted []<-chan error) {
 	for end := time.Now().Add(length); time.Now().Before(end); {
 		req := request(id)
@@ -92,17 +92,71 @@ func estimated(call, cpu time.Duration) func(*Spec) {
 
 func TestEventsAreAdmittedByTheirEstimate(t *testing.T) {
 	for name, c := range map[string]struct {
-		estimate func(*Spec)
-		want     int
+		estimate    func(*Spec)
+		computing   bool
+		least, most int
 	}{
-		"none":     {estimated(0, 0), 2},
-		"computes": {estimated(time.Second, time.Second), 2},
-		"waits":    {estimated(time.Second, time.Millisecond), 18},
+		"none, and the CPUs are busy": {estimated(0, 0), true, 2, 8},
+		"none, and a CPU is idle":     {estimated(0, 0), false, 20, 5000},
+		"computes":                    {estimated(time.Second, time.Second), false, 2, 2},
+		"waits":                       {estimated(time.Second, time.Millisecond), false, 50, 5000},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onTwoCPUs(t, false, func(t *testing.T, r *rig) {
-				if got := len(r.offer(t, testSpec(shared, c.estimate), "hang", 100*time.Millisecond)); got != c.want {
-					t.Errorf("%d events were admitted, want %d", got, c.want)
+			onTwoCPUs(t, c.computing, func(t *testing.T, r *rig) {
+				if got := len(r.offer(t, testSpec(shared, c.estimate), "hang", 100*time.Millisecond)); got < c.least || got > c.most {
+					t.Errorf("%d events were admitted, want %d to %d", got, c.least, c.most)
+				}
+			})
+		})
+	}
+}
+
+func TestPlacesAreGrantedInOrderAndNeverRefused(t *testing.T) {
+	for name, limit := range map[string]func(*Spec){
+		"by cost":         estimated(10*time.Second, 10*time.Second),
+		"by maxInstances": func(s *Spec) { s.Max, s.Concurrency = 1, 2 },
+	} {
+		t.Run(name, func(t *testing.T) {
+			onTwoCPUs(t, true, func(t *testing.T, r *rig) {
+				spec := testSpec(shared, limit)
+				var places []*Place
+				for range 5 {
+					places = append(places, r.Reserve(spec))
+				}
+				granted := func() (n int) {
+					synctest.Wait()
+					for _, place := range places {
+						select {
+						case <-place.Ready():
+							n++
+						default:
+							return n
+						}
+					}
+					return n
+				}
+				if n := granted(); n != 2 || r.Offer(spec).Now != 0 {
+					t.Fatalf("%d places are granted, and the offer is %+v", n, r.Offer(spec))
+				}
+				if admitted := r.offer(t, spec, "slow", time.Millisecond); len(admitted) > 0 {
+					t.Error("a forwarded event has taken a reserved place")
+				}
+				places[0].Release()
+				places[0].Release()
+				if n := granted(); n != 3 {
+					t.Fatalf("%d places are granted after one was released", n)
+				}
+				var results []<-chan error
+				for _, place := range places[1:] {
+					<-place.Ready()
+					req := request("slow")
+					req.Event = &plugins.Event{Queue: "async/default/hello", Place: place}
+					results = append(results, r.begin(t, spec, req))
+				}
+				for _, result := range results {
+					if err := <-result; err != nil {
+						t.Errorf("an event with a place got %v", err)
+					}
 				}
 			})
 		})
@@ -120,13 +174,14 @@ func TestOnlyABacklogsCallsMakeItsEstimate(t *testing.T) {
 		f := r.l.instances()[0]
 		f.set(func() { f.cpu += time.Minute }) // what those calls have computed
 		time.Sleep(2 * maxSampleInterval)
-		events := r.offer(t, spec, "slow", time.Millisecond)
-		if len(events) != 2 {
-			t.Errorf("%d events were admitted after a client's quick calls", len(events))
-		}
-		countCrowded(events)
-		time.Sleep(time.Second)
 		p := (*r.pools.Load())[spec.Key]
+		p.mu.Lock()
+		if got := p.core.Estimate(); got.Call != 0 {
+			t.Errorf("a client's calls have made the estimate %+v", got)
+		}
+		p.mu.Unlock()
+		countCrowded(r.offer(t, spec, "slow", time.Millisecond))
+		time.Sleep(time.Second)
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if got := p.core.Estimate().Call.Round(time.Second); got != 10*time.Second {
@@ -230,7 +285,7 @@ func TestEventsThatGetNoInstanceGoBack(t *testing.T) {
 		spec := testSpec()
 		events := r.offer(t, spec, "hang", 100*time.Millisecond)
 		time.Sleep(2 * time.Second)
-		if room := r.Room(spec); len(events) != 2 || r.Load(spec.Key).Queued > 0 || room > 0 {
+		if room := r.Offer(spec).Now; len(events) != 3 || r.Load(spec.Key).Queued > 0 || room > 0 {
 			t.Fatalf("%d events were admitted, the load is %+v, and there is room for %d", len(events), r.Load(spec.Key), room)
 		}
 	})
@@ -238,7 +293,7 @@ func TestEventsThatGetNoInstanceGoBack(t *testing.T) {
 
 func TestNewVersionHasRoomForItsFirstEvent(t *testing.T) {
 	onTwoCPUs(t, false, func(t *testing.T, r *rig) {
-		if room := r.Room(testSpec()); room != 1 {
+		if room := r.Offer(testSpec()).Now; room != 1 {
 			t.Errorf("room for %d events, want 1", room)
 		}
 	})

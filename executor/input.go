@@ -48,7 +48,7 @@ func (e *Executor) Fetch(ctx context.Context, spec *Spec, req *plugins.Call) (_ 
 
 // fetchAndInvoke is Invoke for a call whose payload has not been fetched, because affinity has chosen its node.
 func (e *Executor) fetchAndInvoke(ctx context.Context, spec *Spec, req *plugins.Call) (*plugins.Result, error) {
-	if e.Room(spec) == 0 {
+	if req.Delivery().Place == nil && e.Offer(spec).Now == 0 {
 		return nil, ErrBacklogged
 	}
 	in, release, err := e.Fetch(ctx, spec, req)

@@ -21,8 +21,8 @@ func TestNodeTakesNoCallsWhileItPrepares(t *testing.T) {
 				t.Errorf("got %v after %v on the fake clock, want a refusal after %v", err, time.Since(began), want)
 			}
 		}
-		if load := r.Load(spec.Key); !load.Full || load.Starting > 0 || r.Room(spec) > 0 {
-			t.Errorf("it offers room for %d events, and the load %+v", r.Room(spec), load)
+		if load := r.Load(spec.Key); !load.Full || load.Starting > 0 || r.Offer(spec).Now > 0 {
+			t.Errorf("it offers room for %d events, and the load %+v", r.Offer(spec).Now, load)
 		}
 		if got := r.Preparations(); len(got) != 1 || got[0] != (Preparation{spec.Key, "fetching"}) {
 			t.Errorf("it reports the preparations %v", got)

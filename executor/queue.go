@@ -90,6 +90,7 @@ func (p *pool) arriveLocked(now time.Time, req *plugins.Call, w *waiter) (_ gran
 		return grant{err: p.errPreparing()}, true
 	}
 	w.call.Pinned = p.pinnedLocked(req)
+	w.call.Place = p.placeOf(req)
 	d, decided := p.core.Arrive(now, &w.call)
 	if d.Err == nil {
 		p.warmth.calls++
@@ -108,6 +109,10 @@ func (p *pool) carryOutLocked(now time.Time) {
 	for d, ok := p.core.Next(now); ok; d, ok = p.core.Next(now) {
 		if d.Call != nil {
 			d.Call.Owner.(*waiter).ch <- p.grantLocked(d)
+			continue
+		}
+		if d.Place != nil {
+			close(d.Place.Owner.(*Place).ready)
 			continue
 		}
 		spec := p.spec.Load()
@@ -233,7 +238,10 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 	if contended && idle {
 		p.e.wakeMemoryWaiter() // the instance can now be evicted
 	}
-	entered.leave()
+	if entered != nil {
+		entered.leave()
+		p.servePlaces()
+	}
 }
 
 // stopWantingMemoryLocked leaves the queue for memory once no call waits.

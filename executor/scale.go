@@ -107,7 +107,7 @@ func (p *pool) changedLocked() {
 // intervalsLocked returns the time between rounds after a change, and once nothing has changed for long.
 func (p *pool) intervalsLocked() (shortest, longest time.Duration) {
 	pace := p.core.Pace()
-	if p.core.Counts().Queued > 0 || p.core.Overloaded() {
+	if counts := p.core.Counts(); counts.Queued+counts.InLine > 0 || p.core.Overloaded() {
 		return pace, scale.MaxLag
 	}
 	return max(pace, time.Duration(p.e.sampled.Load())*restPerPool), maxSampleInterval

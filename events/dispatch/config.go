@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
@@ -17,13 +18,14 @@ import (
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/egress"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/prefetch"
 	"github.com/covey-dev/covey/plugins"
 )
 
 // Deliverer makes the calls of events.
 type Deliverer interface {
 	// Deliver makes a call. If it may forward it, it tries to keep it from the node avoid. It also returns the last
-	// node that it tried, if any. It returns ErrSaturated if the function has enough calls.
+	// node that it tried, if any. It may return ErrSaturated.
 	// It returns from an exclusive call, or releases its result, only once the handler has stopped.
 	// A call that has failed may have a result with a LogTail, even after an error.
 	// If the cause of ctx is plugins.ErrCanceled, the handler may take its stop timeout for that.
@@ -33,9 +35,12 @@ type Deliverer interface {
 // Invoker is a Deliverer that can also prepare calls.
 type Invoker interface {
 	Deliverer
-	// Room returns a function that says how many further calls like req this node would begin now. That
-	// must be fast, and safe for concurrent use.
-	Room(req *plugins.Call) func() int
+	// Offer returns the places that this node has for calls like req. needsPlace is false if those need none here.
+	// It must be fast.
+	Offer(req *plugins.Call) (_ prefetch.Offer, needsPlace bool)
+	// Reserve gets in line for a call's place, without blocking. It returns nil if the call needs or can get none here.
+	// The caller must release the place.
+	Reserve(req *plugins.Call) Place
 	// Fetch copies req.Input to the node's disk, unless the call will run elsewhere, and returns what replaces it.
 	// The caller must call release once the call has ended. Its errors are like those of Deliver.
 	Fetch(ctx context.Context, req *plugins.Call) (_ *plugins.Input, release func(), _ error)
@@ -78,6 +83,9 @@ type Config struct {
 	// Rules returns the rule for a queue, or nil if it was deleted or has not reached
 	// this node. It must be fast.
 	Rules func(queue string) *Rule
+	// WindowTimeout returns how long a call for a message of Kafka or JetStream may run, or 0 if the
+	// trigger's calls have no window. By default, none has.
+	WindowTimeout func(queue string) time.Duration
 	// Permit returns an error unless a function, given as NAME:QUALIFIER, may send to a
 	// destination. If it is nil, all may.
 	Permit func(app, function string, to Destination) error
@@ -86,6 +94,8 @@ type Config struct {
 	// Source returns the queue, topic, bus or stream that is a destination, or nil if there is none.
 	Source func(app string, to Destination) *clusterpb.Source
 
+	// CPUs is the node's number of CPUs. A window always allows one call for each.
+	CPUs int
 	// Slots limits the messages in flight on this node. The default is 16,384. A low
 	// value leaves the node idle while functions are blocked. A message takes another
 	// slot for each 16 KiB of its size, which bounds their memory.
@@ -107,7 +117,8 @@ func DefaultConfig() Config {
 	unheard := func(context.Context, ...*eventspb.Lease) error { return nil }
 	return Config{
 		Vacate: unheard, Room: unlimited, Deleted: never, Dropped: func(_, _, _ string) {},
-		Slots: 16384, MaxBody: 6 << 20, Logger: zerolog.Nop(), Clock: clock.System{},
+		WindowTimeout: func(string) time.Duration { return 0 },
+		Slots:         16384, MaxBody: 6 << 20, Logger: zerolog.Nop(), Clock: clock.System{},
 	}
 }
 
@@ -124,6 +135,7 @@ func (c *Config) Validate() error {
 	errs.Check(c.Room != nil, "Room: is required")
 	errs.Check(c.Deleted != nil, "Deleted: is required")
 	errs.Check(c.Dropped != nil, "Dropped: is required")
+	errs.Check(c.WindowTimeout != nil, "WindowTimeout: is required")
 	errs.Check(c.Rules != nil, "Rules: is required")
 	errs.Check(c.Exists != nil, "Exists: is required")
 	errs.Check(c.Source != nil, "Source: is required")

@@ -20,11 +20,11 @@ import (
 
 // Dispatcher processes messages on one node. Create it with New and start it with Run.
 type Dispatcher struct {
-	cfg     Config
-	log     zerolog.Logger
-	metrics *metrics
-	slots   *slots
-	pacers  pacers
+	cfg      Config
+	log      zerolog.Logger
+	metrics  *metrics
+	slots    *slots
+	holdings holdings
 	// jobs maps the call of each running job to its description.
 	jobs sync.Map
 	// calls counts the running calls and notifications.
@@ -41,7 +41,7 @@ func New(cfg Config) (*Dispatcher, error) {
 		return nil, fmt.Errorf("configure dispatcher: %w", err)
 	}
 	d := &Dispatcher{cfg: cfg, log: cfg.Logger.With().Str("component", "dispatch").Logger(), slots: newSlots(cfg.Slots)}
-	d.pacers.windows = map[string]*window{}
+	d.holdings.queues = map[string]*holding{}
 	d.draining, d.drain = context.WithCancel(context.Background())
 	m, err := newMetrics(cfg.Registerer, d.slots)
 	if err != nil {
@@ -95,16 +95,17 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 		cancel()
 		for _, w := range works {
 			if w.Wanted {
-				d.pacers.giveUp(w.Queue)
+				d.holdings.handOver(w.Queue)
 				continue
 			}
 			n := slotsFor(w)
 			d.slots.acquire(n)
-			done := d.pacers.countLeased(w)
+			h := d.holdings.join(w.Queue)
+			work := d.prepare(w, h)
 			jobs.run(func() {
-				defer done()
+				defer h.leave()
 				defer d.slots.release(n)
-				d.work(ctx, w)
+				work(ctx)
 			})
 		}
 		if err == nil {
@@ -116,15 +117,6 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 			return nil
 		}
 	}
-}
-
-// leaseRequest asks for up to free messages, but only for those that this node can start soon.
-func (d *Dispatcher) leaseRequest(free int) *eventspb.LeaseRequest {
-	req := &eventspb.LeaseRequest{Max: int32(free), Batches: batchesPerLease, WaitMs: events.MaxWait.Milliseconds(), DefaultHold: firstHold}
-	if limited := d.pacers.describe(req); limited {
-		req.WaitMs = askEvery.Milliseconds()
-	}
-	return req
 }
 
 // pause interrupts the leasing. Its zero value is not paused.
@@ -200,41 +192,25 @@ func brokerBackoff(n uint32) time.Duration {
 	return r.delay(n)
 }
 
-// work runs one batch and settles it.
-func (d *Dispatcher) work(ctx context.Context, w *events.Work) {
+// prepare tells a holding what a leased batch will need, and returns the function that runs and settles the batch.
+func (d *Dispatcher) prepare(w *events.Work, h *holding) func(context.Context) {
 	kind, app, _, _ := events.Split(w.Queue)
 	if kind == events.KindSend {
-		d.sendAll(ctx, app, w)
-		return
+		return func(ctx context.Context) { d.sendAll(ctx, app, w, h) }
 	}
 	if kind.Durable() {
-		d.workDurable(ctx, w)
-		return
+		h.expect(w, durableCall(w.Tasks[0]))
+		return func(ctx context.Context) { d.workDurable(ctx, w, h) }
 	}
-	b := d.runBatch(ctx, w, stayIfSoon)
-	defer b.end()
-	defer b.room.release()
-	b.callsEnded(b.responseBytes())
-	b.finish(ctx)
-}
-
-// runBatch determines the outcome of each task of a batch. The caller must end the batch.
-func (d *Dispatcher) runBatch(ctx context.Context, w *events.Work, stay stay) *batch {
-	kind, app, _, _ := events.Split(w.Queue) // a bad name has no rule
-	b := &batch{d: d, queue: w.Queue, kind: kind, stay: stay, leased: stay != stayUntilTurn, tasks: w.Tasks, outcomes: make([]outcome, len(w.Tasks))}
-	b.storing = ctx
-	if stay == stayIfSoon && w.Transit >= lookAhead/2 { // on a slow link, even messages are costly to send again
-		b.stay = stayUntilWanted
-		b.offerAt = time.Now().Add(w.Transit)
-	}
-	b.rule = d.cfg.Rules(w.Queue)
-	if b.rule == nil {
-		b.rule = &Rule{App: app}
-		b.setAll(outcome{kind: notStarted, reason: "this node has no trigger for the queue"})
-	} else {
+	b := d.newBatch(w, h, true)
+	h.expect(w, b.typicalCall())
+	return func(ctx context.Context) {
 		b.run(ctx)
+		defer b.end()
+		defer b.room.release()
+		b.callsEnded(b.responseBytes())
+		b.finish(ctx)
 	}
-	return b
 }
 
 // slots counts how many more messages this node can lease. It is safe for concurrent

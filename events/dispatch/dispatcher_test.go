@@ -57,7 +57,7 @@ type fixture struct {
 
 	blobError error                 // fails Put
 	opening   func(context.Context) // may delay Open
-	room      func() int
+	pool      fakePool
 
 	objects *bucket.Store
 	pieces  *buckettest.Blobs
@@ -69,6 +69,13 @@ func (b *fixture) Deliver(ctx context.Context, req *plugins.Call, avoid string) 
 	b.calls, b.avoided = append(b.calls, req), append(b.avoided, avoid)
 	node := fmt.Sprint(len(b.calls))
 	b.mu.Unlock()
+	if req.Event.Place == nil {
+		place := b.pool.reserve()
+		defer place.Release()
+		if !isReady(place) {
+			return nil, node, ErrSaturated
+		}
+	}
 	resp, err := b.invoke(ctx, req)
 	return resp, node, err
 }
@@ -133,7 +140,7 @@ func run(t *testing.T, test func(t *testing.T, b *fixture)) {
 			return &plugins.Result{Body: []byte(`"ok"`)}, nil
 		}
 		b.response = func(*http.Request) (*egress.Response, error) { return &egress.Response{Status: 200}, nil }
-		b.room = func() int { return 1000 }
+		b.pool.size = 1000
 		b.exists = func(Destination) bool { return true }
 		cfg := DefaultConfig()
 		cfg.Log, cfg.Store, cfg.Invoker, cfg.Blobs, cfg.Sender = b.fakeBroker, b.fakeBroker, b, b, b
@@ -533,8 +540,6 @@ func TestBacklogLeavesMemoryForHostCalls(t *testing.T) {
 		}
 	})
 }
-
-func (b *fixture) Room(*plugins.Call) func() int { return b.room }
 
 func (*fixture) Fetch(_ context.Context, req *plugins.Call) (*plugins.Input, func(), error) {
 	return req.Input, func() {}, nil

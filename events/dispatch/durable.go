@@ -3,31 +3,58 @@ package dispatch
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// Pace runs try when its queue's function has capacity, and again after ErrSaturated. It returns the
-// error of the last try, or ErrSaturated if it gave up before the first.
-type Pace func(ctx context.Context, try func() error) error
+// Pace runs try once the message's call has a place, which is nil if it needs none on this node, and again after
+// ErrSaturated. It returns the error of the last try, or ErrSaturated if it gave up before the first.
+type Pace func(ctx context.Context, try func(plugins.Place) error) error
 
 // workDurable passes the messages of durable executions to Config.Durable.
-func (d *Dispatcher) workDurable(ctx context.Context, w *events.Work) {
+func (d *Dispatcher) workDurable(ctx context.Context, w *events.Work, h *holding) {
 	for _, t := range w.Tasks {
-		d.cfg.Durable(ctx, t, func(ctx context.Context, try func() error) error {
+		d.cfg.Durable(ctx, t, func(ctx context.Context, try func(plugins.Place) error) error {
 			err := ErrSaturated
-			d.paced(ctx, w.Queue, claim{stay: stayIfSoon}, func(func()) outcome {
+			d.inPlace(ctx, h, claim{call: durableCall(t), patience: briefWait}, func(place plugins.Place, _ func()) outcome {
 				d.calls.Add(1)
 				defer d.calls.Add(-1)
-				err = try()
-				return outcome{saturated: saturation(err)}
+				err = try(place)
+				if errors.Is(err, ErrSaturated) {
+					return classify(nil, err)
+				}
+				return outcome{}
 			})
 			return err
 		})
+	}
+}
+
+// Runs returns the version that an execution's message calls. All are empty if it calls none.
+func Runs(m *eventspb.Message) (app, function, version string) {
+	app, rest, _ := strings.Cut(m.GetAttributes()[events.AttrRuns], "/")
+	function, version, _ = strings.Cut(rest, ":")
+	return app, function, version
+}
+
+// durableCall returns a call like the one that an execution's message leads to, or nil if it leads to none.
+func durableCall(t *events.Task) *plugins.Call {
+	app, function, version := Runs(t.GetMessage())
+	if version == "" {
+		return nil
+	}
+	queue := t.GetLease().GetQueue()
+	kind, _, _, _ := events.Split(queue)
+	return &plugins.Call{
+		Invoke: frame.Invoke{App: app, Function: function}, Qualifier: version, Replay: kind == events.KindRun,
+		Event: &plugins.Event{Queue: queue, Leased: true},
 	}
 }
 

@@ -111,7 +111,9 @@ func TestLosingOneExclusiveLeaseCancelsItsBatch(t *testing.T) {
 			}
 			return nil, context.Canceled
 		}
-		if got := b.d.runBatch(t.Context(), work, stayUntilTurn).outcomes; got[0].kind != leaseLost || got[1].kind != failed {
+		batch := b.d.newBatch(work, b.d.holdings.join(work.Queue), false)
+		batch.run(t.Context())
+		if got := batch.outcomes; got[0].kind != leaseLost || got[1].kind != failed {
 			t.Errorf("the outcomes are %+v", got)
 		}
 	})

@@ -11,16 +11,9 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/prefetch"
 	"github.com/covey-dev/covey/plugins"
 )
-
-// oneAtATime gives f one place, and calls that take took.
-func (b *fixture) oneAtATime(took time.Duration) {
-	var room atomic.Int32
-	room.Store(1)
-	running := b.limited(&room, took)
-	b.room = func() int { return int(1 - running.Load()) }
-}
 
 // storedCalls accepts calls whose payloads of size bytes each take fetch to arrive. It returns the number of fetches.
 func (b *fixture) storedCalls(t *testing.T, count, size int, fetch time.Duration) *atomic.Int32 {
@@ -40,7 +33,7 @@ func (b *fixture) storedCalls(t *testing.T, count, size int, fetch time.Duration
 
 func TestNextPayloadArrivesWhileACallRuns(t *testing.T) {
 	run(t, func(t *testing.T, b *fixture) {
-		b.oneAtATime(time.Second)
+		b.limited(1, time.Second)
 		fetches := b.storedCalls(t, 20, 1<<20, time.Second)
 		for range 220 {
 			time.Sleep(100 * time.Millisecond)
@@ -57,7 +50,7 @@ func TestNextPayloadArrivesWhileACallRuns(t *testing.T) {
 func TestSingleAttemptFetchesNothingAhead(t *testing.T) {
 	run(t, func(t *testing.T, b *fixture) {
 		b.rule.Retry.Attempts = 1
-		b.oneAtATime(time.Minute)
+		b.limited(1, time.Minute)
 		fetches := b.storedCalls(t, 5, 1<<20, time.Second)
 		time.Sleep(30 * time.Second)
 		if held := b.held(asyncF); held != 1 || fetches.Load() != 1 {
@@ -73,10 +66,8 @@ func TestSingleAttemptFetchesNothingAhead(t *testing.T) {
 func TestFetchesAreBoundedInBytes(t *testing.T) {
 	run(t, func(t *testing.T, b *fixture) {
 		b.d.cfg.Budget = nil
-		var room atomic.Int32
-		room.Store(100)
-		b.limited(&room, 10*time.Second)
-		fetches := b.storedCalls(t, 50, fetchBytes/4, time.Minute)
+		b.limited(100, 10*time.Second)
+		fetches := b.storedCalls(t, 50, prefetch.FetchBytes/4, time.Minute)
 		defer time.Sleep(time.Hour) // for the fetches
 		time.Sleep(30 * time.Second)
 		if held := b.held(asyncF); held != 2 || fetches.Load() != 2 {
@@ -91,7 +82,7 @@ func TestFetchesAreBoundedInBytes(t *testing.T) {
 
 func TestFetchedEventGoesBackOnlyForAnIdleNode(t *testing.T) {
 	run(t, func(t *testing.T, b *fixture) {
-		b.oneAtATime(time.Hour)
+		b.limited(1, time.Hour)
 		fetches := b.storedCalls(t, 3, 1<<20, time.Second)
 		time.Sleep(10 * time.Minute)
 		if held := b.held(asyncF); held != 3 || fetches.Load() != 3 {
@@ -113,7 +104,7 @@ func TestFetchedEventGoesBackOnlyForAnIdleNode(t *testing.T) {
 
 func TestNextCallBeginsWhileAResultIsStored(t *testing.T) {
 	run(t, func(t *testing.T, b *fixture) {
-		b.oneAtATime(time.Second)
+		b.limited(1, time.Second)
 		b.commitTime = 900 * time.Millisecond
 		for i := range 20 {
 			b.call(t, fmt.Sprint("r", i), nil)
@@ -127,7 +118,7 @@ func TestNextCallBeginsWhileAResultIsStored(t *testing.T) {
 
 func TestNodeStopsLeasingWhileTooManyResultsWait(t *testing.T) {
 	run(t, func(t *testing.T, b *fixture) {
-		b.oneAtATime(time.Second)
+		b.limited(1, time.Second)
 		limited := b.invoke
 		body := []byte(strings.Repeat("x", 4<<20))
 		var finished atomic.Int32
@@ -150,7 +141,7 @@ func TestNodeStopsLeasingWhileTooManyResultsWait(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		// The node leases one call ahead. If it has got that before the last result, the call still runs.
-		if got, want := int(finished.Load()), storingBytes/len(body)+1; got != want && got != want+1 {
+		if got, want := int(finished.Load()), prefetch.StoringBytes/len(body)+1; got != want && got != want+1 {
 			t.Errorf("%d results wait to be stored, want %d or one more", got, want)
 		}
 	})

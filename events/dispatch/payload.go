@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/blob"
@@ -115,9 +116,13 @@ func (b *batch) beginFetch(t *events.Task, data *eventspb.Object) bool {
 			size += other.GetMessage().GetBlobBytes()
 		}
 	}
-	b.fetch = &fetch{began: time.Now(), done: b.d.pacers.beginFetch(b.queue, size, b.stay, b.d.cfg.Invoker.Room(b.callOf(t.Delivery)))}
-	if size > 0 && b.stay == stayIfSoon {
-		b.stay = stayUntilWanted
+	offer, needsPlace := b.d.cfg.Invoker.Offer(b.callOf(t.Delivery))
+	if !needsPlace { // only the bytes limit its fetch
+		offer.Now = math.MaxInt32
+	}
+	b.fetch = &fetch{began: time.Now(), done: b.holding.beginFetch(size, offer)}
+	if size > 0 && b.patience == briefWait {
+		b.patience = untilWanted
 	}
 	return b.fetch.done != nil
 }

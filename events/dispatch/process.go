@@ -22,7 +22,10 @@ import (
 // has a nil verdict. After an error, the caller must acknowledge nothing. Process is safe for
 // concurrent use, and the caller bounds how many batches it holds.
 func (d *Dispatcher) Process(ctx context.Context, w *events.Work) ([]*eventspb.Settle, error) {
-	b := d.runBatch(ctx, w, stayUntilTurn)
+	h := d.holdings.join(w.Queue)
+	defer h.leave()
+	b := d.newBatch(w, h, false)
+	b.run(ctx)
 	defer b.end()
 	ctx, write := events.BeginWrite(ctx, b.rule.App)
 	defer write.End()

@@ -144,9 +144,9 @@ func sendRetry() Retry {
 }
 
 // sendAll processes a batch from a send queue.
-func (d *Dispatcher) sendAll(ctx context.Context, app string, w *events.Work) {
+func (d *Dispatcher) sendAll(ctx context.Context, app string, w *events.Work, h *holding) {
 	b := &batch{
-		d: d, queue: w.Queue, kind: events.KindSend, tasks: w.Tasks, outcomes: make([]outcome, len(w.Tasks)),
+		d: d, holding: h, queue: w.Queue, kind: events.KindSend, tasks: w.Tasks, outcomes: make([]outcome, len(w.Tasks)),
 		rule: &Rule{App: app, Retry: sendRetry()},
 	}
 	ctx, hold := d.cfg.Budget.Hold(ctx, budget.Share{Kind: budget.Event, Name: app})
@@ -209,7 +209,7 @@ const sendCost = 256 << 10
 func (d *Dispatcher) reserveSend(ctx context.Context, app string) (release func(), err error) {
 	for start, n := time.Now(), uint32(1); ; n++ {
 		release, err = d.cfg.Budget.Reserve(budget.Share{Kind: budget.Event, Name: app}, sendCost)
-		if err == nil || time.Since(start) > busyTimeout || !d.sleep(ctx, brokerBackoff(n)) {
+		if err == nil || time.Since(start) > longWait || !d.sleep(ctx, brokerBackoff(n)) {
 			return release, err
 		}
 	}

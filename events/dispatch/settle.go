@@ -34,7 +34,7 @@ func (b *batch) finish(ctx context.Context) {
 	// The write must end before its context, or the quota would take it for one that may still commit.
 	ctx, write := events.BeginWrite(blob.Patient(ctx), b.rule.App)
 	defer write.End()
-	b.d.settleInGroup(ctx, b.queue, b.settlements(ctx))
+	b.d.settleInGroup(ctx, b.holding, b.queue, b.settlements(ctx))
 }
 
 // settle settles a batch in one transaction. If that is refused, it settles each

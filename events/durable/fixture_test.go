@@ -104,7 +104,7 @@ func simulate(t *testing.T, test func(*fixture)) {
 				works, _ := single.Lease(ctx, &eventspb.LeaseRequest{Max: 10, WaitMs: 20_000})
 				for _, w := range works {
 					tasks.Go(func() {
-						f.worker.Work(ctx, w.Tasks[0], func(_ context.Context, try func() error) error { return try() })
+						f.worker.Work(ctx, w.Tasks[0], func(_ context.Context, try func(plugins.Place) error) error { return try(nil) })
 					})
 				}
 			}

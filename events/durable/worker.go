@@ -29,6 +29,11 @@ type worker struct {
 	task *events.Task
 	// calling is the context of the function's call. It ends before that of the writes.
 	calling context.Context
+	// place is the node's place for the function's call, or nil.
+	place plugins.Place
+	// ran is how long the function's call has run, and cpu its CPU time. They are 0 unless it has succeeded or timedOut.
+	ran, cpu time.Duration
+	timedOut bool
 	// requestID and secret are the same for each try.
 	requestID, secret string
 }
@@ -52,7 +57,8 @@ func (e *Engine) Work(ctx context.Context, task *events.Task, pace dispatch.Pace
 	if isLetter(task.GetMessage()) {
 		work = w.redrive
 	}
-	err := pace(calling, func() error {
+	err := pace(calling, func(place plugins.Place) error {
+		w.place = place
 		ctx, hold := e.cfg.Budget.Hold(writing, budget.Share{Kind: budget.App, Name: app})
 		defer hold.Release()
 		return work(ctx)
@@ -189,7 +195,15 @@ func (w *worker) invoke(ctx context.Context) error {
 // would repeat the call.
 func (w *worker) record(ctx context.Context, apply rule) error {
 	for begun, retries := time.Now(), backoff.New(100*time.Millisecond, 2*time.Second); ; {
-		_, err := w.update(ctx, w.ref, apply)
+		_, err := w.update(ctx, w.ref, func(c *change) error {
+			err := apply(c)
+			if c.settle != nil { // for the queue's window
+				c.settle.RanUs = w.ran.Microseconds()
+				c.settle.CpuUs = w.cpu.Microseconds()
+				c.settle.Crashed = c.settle.Crashed || w.timedOut
+			}
+			return err
+		})
 		obsolete := errors.Is(err, ErrNotFound) || errors.Is(err, errSuperseded) || errors.Is(err, events.ErrLeaseLost)
 		done := err == nil || obsolete
 		if done || time.Since(begun) > stalledAfter || !retries.Wait(ctx) {
@@ -201,7 +215,7 @@ func (w *worker) record(ctx context.Context, apply rule) error {
 func (w *worker) newCall(h *durablepb.Execution, to *durablepb.Target, body []byte) *plugins.Call {
 	call := plugins.NewCall(w.requestID, to.App, to.Function, "application/json", body)
 	call.Qualifier = strconv.FormatUint(to.Version, 10)
-	call.Event = &plugins.Event{Queue: w.task.GetLease().GetQueue(), Earlier: w.task.GetLease().GetAttempt() - 1}
+	call.Event = &plugins.Event{Queue: w.task.GetLease().GetQueue(), Earlier: w.task.GetLease().GetAttempt() - 1, Place: w.place}
 	// A repair may have changed the version since the message was placed.
 	call.Event.Leased = w.task.GetMessage().GetAttributes()[events.AttrRuns] == versionKey(to.App, to.Function, to.Version).String()
 	call.Trace = h.Trace
@@ -228,6 +242,18 @@ func (w *worker) deliver(ctx context.Context, call *plugins.Call) (reply, error)
 	return r, err
 }
 
+// measure notes what a call has taken, if that shows how crowded it was.
+func (w *worker) measure(res *plugins.Result, err error, took time.Duration) {
+	switch {
+	case errors.Is(err, plugins.ErrTimeout):
+		w.ran = took
+		w.timedOut = true
+	case err == nil && res.FunctionError == nil:
+		w.ran = max(res.Ran(), time.Microsecond)
+		w.cpu = res.Usage.CPU
+	}
+}
+
 // send makes a call. An error means that it has not started.
 func (w *worker) send(ctx context.Context, call *plugins.Call) (reply, error) {
 	// A waiting call must not take the app's share, which the checkpoints of running ones need.
@@ -238,8 +264,10 @@ func (w *worker) send(ctx context.Context, call *plugins.Call) (reply, error) {
 		return reply{}, err
 	}
 	defer release()
+	began := time.Now()
 	res, node, err := w.cfg.Invoker.Deliver(w.calling, call, w.task.GetFailedOn())
 	defer res.Release()
+	w.measure(res, err, time.Since(began))
 	_, broken := errors.AsType[*plugins.StartError](err)
 	switch {
 	case err != nil && !broken && dispatch.NotStarted(err):

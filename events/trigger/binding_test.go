@@ -76,7 +76,7 @@ func TestPoliciesFollowTheDefinitions(t *testing.T) {
 		t.Errorf("queue without a bound: %+v", p)
 	}
 	s.store.Deploy("shop", "pack", &clusterpb.VersionConfig{MaxInstances: 2, Concurrency: 3})
-	if p := s.policy("queue/shop/queue"); p.MaxInFlight != 2*3*prefetch*10 {
+	if p := s.policy("queue/shop/queue"); p.MaxInFlight != 2*3*leasesPerCall*10 {
 		t.Errorf("queue of a function with a max: %+v", p)
 	}
 	s.trigger(state.QueueSource, func(t *clusterpb.Trigger) { t.Paused = true })

@@ -3,7 +3,7 @@ package trigger
 import (
 	"cmp"
 	"math"
-	"strings"
+	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
@@ -46,17 +46,37 @@ func (b *Bindings) placePolicy(view *state.View, t *clusterpb.Trigger, rule *dis
 	}
 }
 
+// WindowTimeout implements dispatch.Config.WindowTimeout.
+func (b *Bindings) WindowTimeout(queue string) time.Duration {
+	view := b.view()
+	t, _ := b.trigger(view, queue)
+	if t == nil || isFixedPool(t) {
+		return 0
+	}
+	rule := b.bindOnce(view, t).rule
+	if rule == nil {
+		return 0
+	}
+	v, err := view.Resolve(state.AppName(rule.App), state.FunctionName(rule.Function), rule.Qualifier, 0)
+	if err != nil || v.Config.GetDurable() { // starting an execution calls nothing
+		return 0
+	}
+	return v.Timeout()
+}
+
 // placeDurable is Policy.Place for the messages of durable executions.
 func (b *Bindings) placeDurable(s *eventspb.Stored) events.Placement {
-	runs := s.GetMessage().GetAttributes()[events.AttrRuns]
-	app, rest, _ := strings.Cut(runs, "/")
-	name, number, _ := strings.Cut(rest, ":")
+	app, name, number := dispatch.Runs(s.GetMessage())
 	v, err := b.view().Resolve(state.AppName(app), state.FunctionName(name), number, 0)
 	if err != nil {
 		return events.Placement{}
 	}
+	kind, _, _, _ := events.Split(s.GetQueue())
 	p := b.placement(v)
-	if kind, _, _, _ := events.Split(s.GetQueue()); kind != events.KindRun { // a replay's execution has been admitted
+	if !v.Config.GetDurable() || kind == events.KindRun { // starting another execution calls nothing
+		p.Timeout = v.Timeout()
+	}
+	if kind != events.KindRun { // a replay's execution has been admitted
 		p.Rate = b.rate(v)
 	}
 	return p

@@ -19,9 +19,9 @@ const (
 	fallbackPerNode = 16
 	// forwardsPerNode applies to a trigger that feeds a source. Their writes share disk syncs.
 	forwardsPerNode = 256
-	// prefetch is the number of deliveries per call that a function's limits allow. More
+	// leasesPerCall is the number of deliveries per call that a function's limits allow. More
 	// would only wait.
-	prefetch = 4
+	leasesPerCall = 4
 )
 
 // spareAttempts is added to the broker's limit on lost leases, so that the dispatcher
@@ -121,12 +121,12 @@ func defaultInFlight(view *state.View, t *clusterpb.Trigger) int {
 			eligible++
 		}
 	}
-	calls := max(eligible*callsPerNode, prefetch)
+	calls := max(eligible*callsPerNode, leasesPerCall)
 	if limit := int(v.Config.GetMaxInstances()) * int(v.Config.GetConcurrency()); limit > 0 { // 0 if either is unset
-		calls = min(calls, limit*prefetch)
+		calls = min(calls, limit*leasesPerCall)
 	}
 	if limit := int(v.Config.GetMaxConcurrency()); limit > 0 {
-		calls = min(calls, limit*prefetch)
+		calls = min(calls, limit*leasesPerCall)
 	}
 	return min(calls*batch, nodes*max(messagesPerNode, batch))
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/events/notify"
 	"github.com/covey-dev/covey/events/store"
 	"github.com/covey-dev/covey/internal/asserted"
+	"github.com/covey-dev/covey/internal/prefetch"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -193,7 +194,8 @@ func TestASendersContentTypeDoesNotMakeAChange(t *testing.T) {
 	}
 }
 
-func (*recorder) Room(*plugins.Call) func() int { return func() int { return 1000 } }
+func (*recorder) Offer(*plugins.Call) (prefetch.Offer, bool) { return prefetch.Offer{}, false }
+func (*recorder) Reserve(*plugins.Call) dispatch.Place       { return nil }
 
 func (*recorder) Fetch(_ context.Context, req *plugins.Call) (*plugins.Input, func(), error) {
 	return req.Input, func() {}, nil

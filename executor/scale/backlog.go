@@ -11,8 +11,8 @@ import (
 const (
 	// margin is how much faster calls may begin than the CPUs can finish them.
 	margin = 1.25
-	// spread is how many standard deviations of the waiting calls run besides their mean. One time in 15, more are waiting.
-	spread = 1.5
+	// spread is how many standard deviations of the waiting calls run besides their mean. One time in 18, more are waiting.
+	spread = 1.6
 	// minWait is the part of a call's wait that does not count. Its runtime may need that long for a pipe or a lock.
 	minWait = capacity.Delay / 2
 	// busyHandover is how long a node that lacks CPU may take to pass on a call and read its result. The leader
@@ -21,22 +21,15 @@ const (
 	// maxEarly is how much work may begin ahead of that pace. Calls that began together would also wait
 	// together and then compute together, which leaves the CPUs idle in between.
 	maxEarly = 3 * time.Second
-	// perFinished is how many further calls each finished one allows, as in TCP's slow start.
-	perFinished = 4
-	// remembered is how many finished calls an earlier estimate counts as. The version may have changed.
-	remembered = 4
-	// rampTime is when calls that only wait may have doubled. From then on they double ever faster.
-	rampTime = 6 * time.Second
-	// Without any result, at most unproven calls run for each CPU, until they have waited for awaitResult. That is the
-	// default timeout, so most calls show their cost before a crowd of them has begun.
-	unproven, awaitResult = 5, 30 * time.Second
-	// forgetAfter is the pause after which the next backlog ramps up again, because its inputs may differ.
+	// overdueAfter is added to three calls' time. If no call has begun or ended for that long, the cost is outdated.
+	overdueAfter = 6 * time.Second
+	// forgetAfter is the pause after which a pool forgets its backlog, because the next one's inputs may differ.
 	forgetAfter = time.Minute
 )
 
 // Backlog decides how many events a version runs at once on a node. An event has no caller who
 // waits for it, and it can stay in its queue. A sample would show only one phase of a call, such as the
-// fetch before the work, so Backlog goes by what whole calls have cost.
+// fetch before the work, so Backlog goes by what whole calls have cost. It does not ramp up: the queue's window does that.
 //
 // The zero value has seen no calls.
 type Backlog struct {
@@ -47,11 +40,10 @@ type Backlog struct {
 	// epoch is when they last halved. It lasts about as long as one call.
 	epoch time.Time
 
-	// evidence counts the calls that have finished since the latest pause, and idle how long the ramp
-	// has left CPUs unused.
-	evidence int
-	idle     time.Duration
-	ramping  bool // the ramp has refused the latest event
+	// quickest is the lowest that Cost.Call has been.
+	quickest time.Duration
+	// unread is set from the end of a call until a reading includes it.
+	unread bool
 	// wait is the part of a call's duration for which it needs no CPU. Calls also wait for each other where the
 	// kernel cannot see it, as goroutines do. So this rises only by the time for which a CPU is seen idle.
 	wait time.Duration
@@ -59,8 +51,6 @@ type Backlog struct {
 	// ceiling follows crowding and backpressure. 0 means none.
 	ceiling   float64
 	heldUntil time.Time
-	// full is set while a lack of slots is the only cause of the ceiling.
-	full bool
 
 	// nested is the most calls of the same version that an event has needed at once, besides itself.
 	nested int
@@ -97,12 +87,12 @@ type Cost struct{ Call, CPU time.Duration }
 func (b *Backlog) Add(now time.Time, r Reading) {
 	if r.finished > 0 {
 		b.progress = now
+		b.unread = false
 	}
 	b.finished += float64(r.finished)
 	b.took += r.took.Seconds()
 	b.ran += r.ran.Seconds()
 	b.waited += r.waited.Seconds()
-	b.evidence = min(b.evidence+r.finished, math.MaxInt32)
 	if b.ceiling > 0 && now.After(b.heldUntil) {
 		b.ceiling += float64(r.finished) / 2
 	}
@@ -136,11 +126,9 @@ func (b *Backlog) Room(now time.Time, n Node) int {
 	if n.leavesCPU() {
 		idle = min(paused, MaxLag)
 	}
-	if b.ramping {
-		b.idle += idle
-	}
 	cost := b.costOr(n.Known)
 	b.wait += idle
+	b.quickest = min(cmp.Or(b.quickest, cost.Call), cost.Call)
 	if cost.Call > 0 {
 		b.wait = min(b.wait, 2*cost.wait()) // unfinished calls make that too small for a while
 	}
@@ -149,19 +137,20 @@ func (b *Backlog) Room(now time.Time, n Node) int {
 
 	running := float64(n.Running)
 	limit := running + math.Floor(pace*maxEarly.Seconds()-b.early) + 1
-	if cost.Call > 0 {
+	switch {
+	case cost.Call > 0:
 		limit = min(limit, b.limit(cost, n))
+	case b.unread || !n.leavesCPU(): // until a call has shown its cost, only an idle CPU is a reason to begin more
+		limit = 0
 	}
-	ramp := b.ramp(n)
-	b.ramping = ramp <= running && running < limit
-	limit = max(min(limit, ramp), math.Round(n.CPU.Share))
+	limit = max(limit, math.Round(n.CPU.Share))
 	if b.ceiling > 0 {
 		limit = min(limit, math.Floor(b.ceiling))
 	}
 	return max(min(int(limit)-n.Running, b.slots(n)-n.Events), 0)
 }
 
-// Admit records that an event begins, for which there was room.
+// Admit records that an event has got a place.
 func (b *Backlog) Admit(now time.Time) {
 	b.early++
 	b.progress = now
@@ -190,17 +179,15 @@ func (b *Backlog) Starved(n Node) bool { return b.nested > 0 && n.Events > b.slo
 func (b *Backlog) forget(now time.Time, n Node) {
 	call := b.costOr(n.Known).Call
 	if n.Running == 0 && now.Sub(b.asked) > forgetAfter+call {
-		b.evidence = 0
-		b.idle = 0
 		b.nested = 0
 	}
 	if now.Sub(b.heldUntil) > forgetAfter {
 		b.ceiling = 0
 	}
 	// Otherwise a few calls that wait for an hour would block a version whose earlier calls computed.
-	overdue := call > 0 && !b.progress.IsZero() && now.Sub(b.progress) > 3*call+rampTime
+	overdue := call > 0 && !b.progress.IsZero() && now.Sub(b.progress) > 3*call+overdueAfter
 	if overdue && n.Running > 0 && n.leavesCPU() {
-		*b = Backlog{ceiling: b.ceiling, heldUntil: b.heldUntil, full: b.full, nested: b.nested, outdated: true}
+		*b = Backlog{ceiling: b.ceiling, heldUntil: b.heldUntil, nested: b.nested, outdated: true}
 	}
 }
 
@@ -230,28 +217,14 @@ func (c Cost) wait() time.Duration { return max(c.Call-c.CPU-minWait, 0) }
 func (b *Backlog) limit(c Cost, n Node) float64 {
 	cpus := n.CPU.Share
 	waiting := c.rate(cpus) * min(b.wait, c.wait()).Seconds() // by Little's law
-	left := min(0.4*n.Timeout.Seconds(), 0.8*(n.Timeout-c.Call+c.CPU).Seconds())
+	alone := max(min(b.quickest, c.Call), c.Call*5/6)         // the mean includes waits for the others, which left must not count twice
+	left := min(0.4*n.Timeout.Seconds(), 0.8*(n.Timeout-alone+c.CPU).Seconds())
 	inTime := c.rate(cpus) * left // even if all of them compute at once
 	return min(math.Round(cpus+waiting+spread*math.Sqrt(waiting)), math.Ceil(inTime))
 }
 
 // rate returns how many calls the CPUs can finish in a second.
 func (c Cost) rate(cpus float64) float64 { return cpus / max(c.CPU, time.Microsecond).Seconds() }
-
-// ramp returns how many calls the evidence allows. Until one has finished, a call that waits for minutes looks
-// like one that is about to compute. So their number grows slowly at first, and reaches thousands within 30 s.
-func (b *Backlog) ramp(n Node) float64 {
-	evidence := b.evidence
-	if n.Known.Call > 0 && !b.outdated {
-		evidence += remembered
-	}
-	t := float64(b.idle) / float64(rampTime)
-	each := math.Exp2(t*t) + 3*t
-	if evidence == 0 && b.idle < awaitResult {
-		each = min(each, unproven)
-	}
-	return math.Floor(n.CPU.Share*each+0.75) + float64(perFinished*evidence)
-}
 
 // Crowded reports whether the other calls explain why one has timed out. If so, it halves the number
 // that run at once. n.Running is how many events ran beside the call, with itself.
@@ -274,25 +247,10 @@ func (b *Backlog) PushBack(now time.Time, running int) {
 	b.lower(max(float64(running-1), 1), now.Add(Target))
 }
 
-// Full lets no more calls run than now, because further ones have waited for a slot in vain.
-func (b *Backlog) Full(now time.Time, running int) {
-	only := b.full || b.ceiling == 0
-	b.PushBack(now, running+1)
-	b.full = only
-}
-
-// Widened undoes Full, because an instance takes more calls now.
-func (b *Backlog) Widened() {
-	if b.full {
-		b.ceiling = 0
-	}
-}
-
 // HeldBack reports whether crowding or backpressure has just lowered the number of calls.
 func (b *Backlog) HeldBack(now time.Time) bool { return now.Before(b.heldUntil) }
 
 func (b *Backlog) lower(ceiling float64, until time.Time) {
-	b.full = false
 	if b.ceiling == 0 || ceiling < b.ceiling {
 		b.ceiling = ceiling
 	}

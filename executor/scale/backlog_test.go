@@ -46,20 +46,16 @@ func TestBacklogAdmitsByCost(t *testing.T) {
 		after       time.Duration
 		least, most int
 	}{
-		{name: "unknown calls begin with one for each CPU", after: 20 * ms, least: 2, most: 2},
-		{name: "unknown calls that compute stay there", computing: true, after: time.Minute, least: 2, most: 2},
-		{name: "unknown calls that wait grow slowly", after: 2 * s, least: 3, most: 5},
-		{name: "and await a result", after: 29 * s, least: 10, most: 10},
-		{name: "and then reach thousands", after: 31 * s, least: 5000, most: 5000},
+		{name: "unknown calls that compute get one place for each CPU", computing: true, after: time.Minute, least: 2, most: 2},
+		{name: "only the window limits unknown calls that wait", after: 20 * ms, least: 5000, most: 5000},
 		{name: "calls that compute", finished: 100, cpu: s, computing: true, after: time.Minute, least: 2, most: 2},
 		{name: "calls that only seem to wait, inside their instance", finished: 100, wait: 5 * s, cpu: s, computing: true, after: time.Minute, least: 2, most: 2},
 		{name: "cheap calls are no reason to begin many", finished: 2000, wait: ms, cpu: 50 * time.Microsecond, after: s, least: 2, most: 2},
 		{name: "calls that wait as long", finished: 100, wait: s, cpu: s, after: s, least: 5, most: 6},
 		{name: "calls that only wait", finished: 2000, wait: s, cpu: 100 * time.Microsecond, after: 200 * ms, least: 5000, most: 5000},
-		{name: "one result is little evidence", finished: 1, wait: s, cpu: ms, after: 20 * ms, least: 6, most: 6},
 		{name: "heavy calls begin at a pace", finished: 100, wait: 10 * s, cpu: s, seen: true, after: 20 * ms, least: 7, most: 8},
 		{name: "the timeout bounds their work", finished: 100, wait: 20 * s, cpu: s, after: 20 * s, least: 16, most: 16},
-		{name: "an estimate shortens the ramp", known: Cost{Call: s, CPU: ms}, after: 20 * ms, least: 18, most: 18},
+		{name: "an estimate stands in for results", known: Cost{Call: s, CPU: 10 * ms}, after: 2 * s, least: 200, most: 230},
 		{name: "an estimate limits", known: Cost{Call: 5 * s, CPU: 5 * s}, after: 15 * s, least: 2, most: 2},
 		{name: "results override it", known: Cost{Call: s, CPU: ms}, finished: 1, cpu: s, after: s, least: 2, most: 2},
 		{name: "a wrong estimate expires", known: Cost{Call: s, CPU: s}, after: 45 * s, least: 5000, most: 5000},
@@ -106,12 +102,12 @@ func TestOnlyTheirOwnWaitsLetCheapCallsRunTogether(t *testing.T) {
 			d, _ := p.Arrive(now, &Call{Class: Event})
 			now = now.Add(took)
 			p.Observe(now, in, Observation{Read: 1})
-			p.Room(now)
+			p.Offer(now)
 			d.Slot.Handler = c.handler
 			p.Finish(now, d.Slot, took)
 			p.Read(now, in, Usage{Ran: cpu})
 		}
-		if room := p.Room(now); room > 20 != c.many || !c.many && room != 2 {
+		if room := p.Offer(now).Now; room > 20 != c.many || !c.many && room != 2 {
 			t.Errorf("%s: room for %d", name, room)
 		}
 	}

@@ -2,7 +2,7 @@ package scale
 
 import "errors"
 
-// ErrBacklogged refuses an event, because enough calls run or wait. It should go back to its broker.
+// ErrBacklogged refuses an event that has come without a place and finds none free, or for which no instance can start.
 var ErrBacklogged = errors.New("enough calls are running")
 
 // errOverloaded refuses a client's call while the queue is kept short.

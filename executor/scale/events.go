@@ -8,7 +8,7 @@ import (
 	"github.com/covey-dev/covey/internal/capacity"
 )
 
-// This file is the part of a Pool that serves backlogs. See docs/adr/0101-admission-by-cost.md.
+// This file is the part of a Pool that serves backlogs. See events/DESIGN.md.
 
 // crowdedFor is how long fewer calls share an instance after one has run out of memory. It is the default idle TTL.
 const crowdedFor = 10 * time.Minute
@@ -55,21 +55,6 @@ type Failure struct {
 	Took time.Duration
 }
 
-// Room returns how many further events the pool would take now. Asking shows that events are waiting
-// in their broker, so the number grows while the answer leaves CPUs idle.
-func (p *Pool) Room(now time.Time) int {
-	// Enough may wait to make instances start, and so few that a crash costs little.
-	places := max(p.instances.running/2, int(p.cpu.Share)) - p.queue.len()
-	room := p.events.policy.Room(now, p.node())
-	for _, in := range p.instances.open {
-		if p.queue.len() > 0 || places >= room {
-			break
-		}
-		places += in.window.Limit() - in.busy
-	}
-	return max(min(room, places), 0)
-}
-
 // CountNested adds to the number of a backlog's nested calls. Each counts from before it waits for the
 // function's concurrency limit until it has ended.
 func (p *Pool) CountNested(n int) {
@@ -113,32 +98,13 @@ func (p *Pool) Estimate() capacity.Estimate {
 	return capacity.Estimate{Call: cost.Call, CPU: cost.CPU, CallBytes: p.events.callBytes}
 }
 
-func (p *Pool) admitEvent(now time.Time) bool {
-	if p.Room(now) == 0 {
-		return false
-	}
-	p.events.policy.Admit(now)
-	return true
-}
-
-// returnEvents refuses the events that have waited for a period with no start under way. Another node may have room.
-// If no instance can start, no further event waits for one for a while.
-func (p *Pool) returnEvents(now time.Time) {
-	if p.queue.events == 0 || p.instances.starting > 0 {
-		return
-	}
-	stuck := func(c *Call) bool { return c.Class == Event && p.waited(now, c) > period }
-	if p.refuseIf(ErrBacklogged, stuck) > 0 && p.declined {
-		p.events.policy.Full(now, p.events.running)
-	}
-}
-
 // node describes the pool to Backlog.
 func (p *Pool) node() Node {
 	l := &p.limits
 	n := Node{
-		Running: p.events.running + p.queue.backlog.Len(), Events: p.events.events + p.queue.events, Slots: l.Max * l.Concurrency,
-		CPU: p.cpu, Timeout: l.Timeout, Known: Cost{Call: l.Estimate.Call, CPU: l.Estimate.CPU},
+		Running: p.events.running + p.queue.backlog.Len() + p.places.granted, Events: p.events.events + p.queue.events + p.places.granted,
+		Slots: l.Max * l.Concurrency,
+		CPU:   p.cpu, Timeout: l.Timeout, Known: Cost{Call: l.Estimate.Call, CPU: l.Estimate.CPU},
 	}
 	if l.Reserved > 0 {
 		n.Slots = min(cmp.Or(n.Slots, l.Reserved), l.Reserved)
@@ -165,7 +131,7 @@ func (p *Pool) beginBacklog(s *Slot) {
 }
 
 // endBacklog undoes beginBacklog. took is 0 unless the call ran to its end.
-func (p *Pool) endBacklog(s Slot, took time.Duration) {
+func (p *Pool) endBacklog(now time.Time, s Slot, took time.Duration) {
 	in := s.Instance
 	p.events.running--
 	if s.class == Event {
@@ -175,12 +141,16 @@ func (p *Pool) endBacklog(s Slot, took time.Duration) {
 	if in.backlog.running == 0 && in.state == StateReady {
 		in.backlog.most = 0
 	}
+	if took > 0 && s.class == Event {
+		p.places.turnover.End(now, took)
+	}
 	if took > 0 {
 		own := min(s.Handler, took)
 		if own <= 0 {
 			own = p.events.policy.own(took)
 		}
 		in.tally.Finished(own)
+		p.events.policy.unread = true
 		in.backlog.proven = max(in.backlog.proven, s.crowd.instance)
 	}
 }
@@ -200,6 +170,9 @@ func (p *Pool) readBacklog(now time.Time, in *Instance, r Reading, peak int64) {
 	used := float64(peak) / float64(b.memory)
 	if r.finished > 0 || b.company == 0 {
 		b.company = company(b.proven, used)
+		if used > shortOfMemory/3 { // calls that have held their memory at different times may yet hold it together
+			b.company = min(b.company, max(b.proven, 2))
+		}
 		p.events.callBytes = peak / int64(b.proven)
 	} else { // the growth since then belongs to all running calls, and they may need more yet
 		b.company = min(b.company, company(max(b.most, b.proven), used))

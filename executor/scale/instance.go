@@ -137,11 +137,7 @@ func (p *Pool) Observe(now time.Time, in *Instance, seen Observation) {
 	seen.Read = min(seen.Read, in.busy)
 	seen.Admitted = in.busy > 0 && p.events.events == p.instances.running
 	in.finished = 0
-	taken := max(in.window.Limit(), in.busy)
 	in.window.Observe(now, seen, p.cpu)
-	if in.window.Limit() > taken {
-		p.events.policy.Widened()
-	}
 	seen.Running = in.tally.Running()
 	p.work.Observe(seen)
 	p.instances.update(in)

@@ -51,7 +51,8 @@ type Limits struct {
 
 // Pool owns the queue, the slots and the controllers of one version on one node.
 //
-// Its driver reports events: [Pool.Arrive], [Pool.Cancel] and [Pool.Finish] for calls, [Pool.Start], [Pool.Ready],
+// Its driver reports events: [Pool.Reserve] and [Pool.Release] for places, [Pool.Arrive], [Pool.Cancel] and [Pool.Finish] for calls,
+// [Pool.Start], [Pool.Ready],
 // [Pool.Retire] and [Pool.Exit] for instances, and [Pool.Observe], [Pool.Read] and [Pool.Tick] as time passes.
 // After one or several, it carries out what [Pool.Next] returns. Each call that arrives gets exactly one grant
 // or refusal, unless it is cancelled first.
@@ -60,6 +61,8 @@ type Limits struct {
 type Pool struct {
 	// HasMemory, if set, reports whether the node can spare what the instance needs for another call.
 	HasMemory func(*Instance) bool
+	// Allowance, if set, returns how many further events the driver's own limits allow.
+	Allowance func() int
 
 	limits    Limits
 	instances instanceSet
@@ -77,6 +80,7 @@ type Pool struct {
 	need              Need
 	overload          overload
 	events            eventState
+	places            places
 
 	// Next has yet to return the refused calls, to decide on starts, to return those, and to trim the queue.
 	refused      []Decision
@@ -89,12 +93,14 @@ type Pool struct {
 	declined bool
 }
 
-// Decision is something for the driver to carry out: a grant, a refusal or a start.
+// Decision is something for the driver to carry out: a place, a slot, a refusal or a start.
 type Decision struct {
 	// Call gets Slot, unless Err refuses it. The pool has forgotten the Call, so the driver may reuse it.
 	Call *Call
 	Slot Slot
 	Err  error
+	// Place is set instead of Call if a place that has waited is granted.
+	Place *Place
 	// Start is set instead of Call. The driver answers with [Pool.Start] or [Pool.Decline].
 	Start Reason
 }
@@ -112,9 +118,9 @@ func (p *Pool) Configure(limits Limits) {
 }
 
 // Arrive grants, refuses or queues a call. If decided is false, the call waits, and must not change
-// until Next returns it or Cancel removes it. A refusal is [ErrBacklogged] or a [*QueueFullError].
+// until Next returns it or Cancel removes it. A refusal is a [*QueueFullError], or [ErrBacklogged] for an event without a place.
 func (p *Pool) Arrive(now time.Time, c *Call) (_ Decision, decided bool) {
-	if c.Class == Event && !p.admitEvent(now) {
+	if c.Class == Event && !p.takePlace(now, c) {
 		return Decision{Call: c, Err: ErrBacklogged}, true
 	}
 	p.countArrival(now, c)
@@ -162,7 +168,7 @@ func (p *Pool) Finish(now time.Time, s Slot, took time.Duration) {
 	}
 	switch {
 	case s.class != Client:
-		p.endBacklog(s, took)
+		p.endBacklog(now, s, took)
 	case took == 0 && !s.longLived: // or callers who give up just after their calls begin would hide an overload
 		p.overload.begun = max(p.overload.begun-1, 0)
 	}
@@ -247,7 +253,8 @@ func (p *Pool) Next(now time.Time) (Decision, bool) {
 		return Decision{Call: c, Err: p.tooManyQueued()}, true
 	}
 	p.trim = false
-	return Decision{}, false
+	place := p.nextPlace(now)
+	return Decision{Place: place}, place != nil
 }
 
 // Decline answers a start that the node cannot make. The pool asks again after a later event.

@@ -261,14 +261,14 @@ func TestEventsComeAgainOnceALateInstanceHasRoom(t *testing.T) {
 			p.Tick(now)
 			decision, _ = p.Next(now)
 		}
-		if !errors.Is(decision.Err, ErrBacklogged) || p.Room(now) != 0 {
-			t.Fatalf("the second event got %+v, and there is room for %d", decision, p.Room(now))
+		if !errors.Is(decision.Err, ErrBacklogged) || p.Offer(now).Now != 0 {
+			t.Fatalf("the second event got %+v, and there is room for %d", decision, p.Offer(now).Now)
 		}
 		for range 2 {
 			now = now.Add(Interval)
 			p.Observe(now, in, Observation{Read: 1})
 		}
-		if room := p.Room(now); (room == 0) != backpressure {
+		if room := p.Offer(now).Now; (room == 0) != backpressure {
 			t.Errorf("with backpressure %v, there is room for %d events", backpressure, room)
 		}
 	}

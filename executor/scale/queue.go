@@ -26,6 +26,8 @@ type Call struct {
 	Class Class
 	// Payload is the size of its body, in bytes.
 	Payload int64
+	// Place is the place that the pool has granted to an event, if any.
+	Place *Place
 	// Pinned, if set and in service, gets the call even if it is full.
 	Pinned *Instance
 	// Patient keeps the call queued if there is no memory for an instance. Otherwise it should try another node.

@@ -15,6 +15,8 @@ type Counts struct {
 	Ready, Starting, Computing int
 	// Running and Queued count calls. Clients and Patient count those of Queued that are so.
 	Running, Queued, Clients, Patient int
+	// InLine counts the events that wait for a place.
+	InLine int
 }
 
 // Instances returns the number of instances that take calls, or soon will.
@@ -25,6 +27,7 @@ func (p *Pool) Counts() Counts {
 	return Counts{
 		Ready: p.instances.ready, Starting: p.instances.starting, Computing: p.cpu.Starts,
 		Running: p.instances.running, Queued: p.queue.len(), Clients: p.queue.clients.Len(), Patient: p.queue.patient,
+		InLine: p.places.line.Len(),
 	}
 }
 
@@ -122,5 +125,5 @@ func (p *Pool) ToObserve(list []*Instance, random func(n int) int) []*Instance {
 
 // Idle reports whether the pool needs no rounds until its next call.
 func (p *Pool) Idle() bool {
-	return p.instances.running+p.queue.len() == 0 && len(p.instances.open) == p.instances.ready && !p.Overloaded()
+	return p.instances.running+p.queue.len()+p.places.line.Len() == 0 && len(p.instances.open) == p.instances.ready && !p.Overloaded()
 }

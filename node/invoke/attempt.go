@@ -237,6 +237,9 @@ func (r *run) send(ctx context.Context, d scheduler.Decision) (*plugins.Result, 
 	r.call.Version = uint64(r.target.version.Key.Number)
 	r.call.Attempt = r.call.Delivery().Earlier + number
 	r.call.Force = d.Force
+	if place := r.call.Delivery().Place; place != nil && !d.Local {
+		place.Release()
+	}
 	var resp *plugins.Result
 	var load *capacity.Load
 	var err error

@@ -83,17 +83,20 @@ func TestEventsLeaveTheQueueToSynchronousCalls(t *testing.T) {
 		return w.path.Serve(t.Context(), self, call) // each peer is as busy as this node
 	}
 	_, _, err := w.path.Deliver(t.Context(), event(), "")
-	saturated, ok := errors.AsType[*dispatch.SaturatedError](err)
-	if !ok || saturated.Room() != 0 {
-		t.Fatalf("the event got %v, want a SaturatedError without room", err)
+	places := func() int {
+		offer, _ := w.path.Offer(event())
+		return offer.Now
+	}
+	if !errors.Is(err, dispatch.ErrSaturated) || places() != 0 {
+		t.Fatalf("the event got %v, want ErrSaturated and no places", err)
 	}
 	w.load.Free = 3
-	if room := saturated.Room(); room != 3 {
+	if room := places(); room != 3 {
 		t.Errorf("room for %d events, want 3", room)
 	}
 	refusedBy := w.roomOf
 	w.store.Deploy("default", "f", nil)
-	if room := saturated.Room(); room != 3 || w.roomOf == refusedBy {
+	if room := places(); room != 3 || w.roomOf == refusedBy {
 		t.Errorf("after a deploy, %v has room for %d events, want 3 of the new version", w.roomOf, room)
 	}
 	if rec, ok := w.path.cfg.Records.Find("e"); ok {

@@ -8,6 +8,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/internal/prefetch"
 	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -15,12 +16,16 @@ import (
 )
 
 // An event runs on the node that holds its lease, so that it depends on no other node, and stops
-// when the lease is lost. See docs/adr/0121-the-lease-is-the-placement.md.
+// when the lease is lost. See events/DESIGN.md.
 
 // staysHere reports whether a call must run on this node.
 func staysHere(call *plugins.Call, ver *state.Version) bool {
-	followsKey := call.Key != "" && ver.Config.GetAffinity()
-	return ver.Config.GetJob() || call.Delivery().Leased && !followsKey
+	return ver.Config.GetJob() || call.Delivery().Leased && !followsKey(call, ver)
+}
+
+// followsKey reports whether affinity chooses the call's node.
+func followsKey(call *plugins.Call, ver *state.Version) bool {
+	return call.Key != "" && ver.Config.GetAffinity()
 }
 
 // leased runs an event on this node, or returns why it should go back to its queue.
@@ -56,33 +61,53 @@ func (r *run) job(ctx context.Context) (*plugins.Result, error) {
 	return r.leased(ctx)
 }
 
-// saturated returns the error for an event that must wait for room.
+// saturated returns the error for an event that no instance could take.
 func (r *run) saturated() error {
 	r.search.saturated = true
-	return &dispatch.SaturatedError{Room: r.path.Room(&r.call)}
+	return dispatch.ErrSaturated
 }
 
-// Room implements [dispatch.Invoker]. The dispatcher may ask until a backlog ends, so each answer is for the
+// Offer implements [dispatch.Invoker]. The dispatcher asks until a backlog ends, so each answer is for the
 // version and the share that would get the event by then.
-func (p *Path) Room(call *plugins.Call) func() int {
-	app := state.AppName(call.App)
-	name := state.FunctionName(call.Function)
-	qualifier := call.Qualifier
-	return func() (room int) {
-		view := p.cfg.View()
-		var asked *state.Version
-		for _, pick := range []float64{0, 1} { // both versions of a split alias
-			ver, err := view.Resolve(app, name, qualifier, pick)
-			if err != nil { // the call will fail, which needs no room
-				return 1
-			}
-			if t := p.tables.find(view, ver); t.spec != nil && ver != asked {
-				room = max(room, p.cfg.Local.Room(t.spec))
-			}
-			asked = ver
+func (p *Path) Offer(call *plugins.Call) (offer prefetch.Offer, needsPlace bool) {
+	view := p.cfg.View()
+	var asked *state.Version
+	for _, pick := range []float64{0, 1} { // both versions of a split alias
+		ver, err := view.Resolve(state.AppName(call.App), state.FunctionName(call.Function), call.Qualifier, pick)
+		if err != nil || !runsHere(call, ver) {
+			return prefetch.Offer{}, false
 		}
-		return room
+		if t := p.tables.find(view, ver); t.spec != nil && ver != asked {
+			own := p.cfg.Local.Offer(t.spec)
+			offer = prefetch.Offer{Now: max(offer.Now, own.Now), Soon: max(offer.Soon, own.Soon)}
+		}
+		asked = ver
 	}
+	return offer, true
+}
+
+// Reserve implements [dispatch.Invoker].
+func (p *Path) Reserve(call *plugins.Call) dispatch.Place {
+	view := p.cfg.View()
+	ver, err := view.Resolve(state.AppName(call.App), state.FunctionName(call.Function), call.Qualifier, pickOf(call))
+	if err != nil || !runsHere(call, ver) {
+		return nil
+	}
+	spec := p.tables.find(view, ver).spec
+	if spec == nil {
+		return nil
+	}
+	if place := p.cfg.Local.Reserve(spec); place != nil {
+		return place
+	}
+	return nil
+}
+
+// runsHere reports whether an event's call needs a place on this node. A call that only starts a durable execution needs no instance.
+func runsHere(call *plugins.Call, ver *state.Version) bool {
+	startsExecution := ver.Config.GetDurable() && !call.Replay
+	isSite := runtimeinfo.Of(ver.Config.GetRuntime()).Code == runtimeinfo.Site
+	return !startsExecution && !isSite && (ver.Config.GetJob() || !followsKey(call, ver))
 }
 
 // Fetch implements [dispatch.Invoker].

@@ -20,6 +20,7 @@ import (
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/prefetch"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -125,11 +126,14 @@ func (w *fixture) Load(executor.Key) capacity.Load {
 	return w.load
 }
 
-// Room implements Local.
-func (w *fixture) Room(spec *executor.Spec) int {
+// Offer implements Local.
+func (w *fixture) Offer(spec *executor.Spec) prefetch.Offer {
 	w.roomOf = spec.Key
-	return w.Load(spec.Key).Free
+	return prefetch.Offer{Now: w.Load(spec.Key).Free}
 }
+
+// Reserve implements Local.
+func (*fixture) Reserve(*executor.Spec) *executor.Place { return nil }
 
 // PushBack implements Local.
 func (w *fixture) PushBack(key executor.Key) { w.pushedBack = append(w.pushedBack, key) }

@@ -3,21 +3,19 @@ package sim
 import (
 	"cmp"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
 	"github.com/covey-dev/covey/events/window"
 	"github.com/covey-dev/covey/executor/scale"
+	"github.com/covey-dev/covey/internal/prefetch"
 )
 
 // This file models events: their broker, their retries and their failures.
 
-const (
-	// offerEvery is how often the pacer widens its window, as in package dispatch.
-	offerEvery = int64(20 * time.Millisecond)
-	// attempts is the default of a trigger.
-	attempts = 3
-)
+// attempts is the default of a trigger.
+const attempts = 3
 
 // BacklogReport says how a workload's events fared.
 type BacklogReport struct {
@@ -29,10 +27,10 @@ type BacklogReport struct {
 	Most int
 }
 
-// broker holds the events that no node has taken. One pacer stands for those of all nodes.
+// broker holds the events that no node has taken.
 type broker struct {
 	waiting callQueue
-	step    int // 0 unless an eventOffer is scheduled
+	asking  bool // an eventAsk is scheduled
 	report  BacklogReport
 	// window limits leased, as that of a real queue does.
 	window window.Window
@@ -42,8 +40,10 @@ type broker struct {
 // delivery is an event's history.
 type delivery struct {
 	runs, failures int
-	leased         bool
 	ticket         window.Ticket
+	place          scale.Place
+	// inLineSince is when it began to wait for its place, or -1.
+	inLineSince int64
 }
 
 func (s *Sim) windowLoad() window.Load {
@@ -56,60 +56,102 @@ func (s *Sim) windowLoad() window.Load {
 	return l
 }
 
-// leaseEvent reports whether a call may go to a node. If the window is full, the event stays with the broker.
-func (s *Sim) leaseEvent(c *call) bool {
-	if w := &s.cfg.Workload; !w.Events || w.Timeout == 0 || c.delivery.leased {
-		return true
+// enqueue gives an event to the broker.
+func (s *Sim) enqueue(c *call) {
+	s.broker.waiting.push(c)
+	s.askLater()
+}
+
+func (s *Sim) askLater() {
+	if b := &s.broker; !b.asking && b.waiting.len() > 0 {
+		b.asking = true
+		s.events.push(event{at: s.now + int64(prefetch.AskEvery), kind: eventAsk})
 	}
+}
+
+// leaseEvents gives the nodes the events that they ask for, as far as the window allows. A request takes no time.
+func (s *Sim) leaseEvents() {
 	b := &s.broker
-	load := s.windowLoad()
-	if b.leased >= b.window.Limit(clock(s.now), load) {
-		s.holdEvent(c)
-		return false
+	for b.waiting.len() > 0 && b.leased < b.window.Limit(clock(s.now), s.windowLoad()) {
+		p := s.askingPool()
+		if p == nil {
+			break
+		}
+		c := b.waiting.pop()
+		c.entry = p.node.id
+		c.node = p.node.id
+		c.delivery.ticket = b.window.Begin(clock(s.now), s.windowLoad())
+		b.leased++
+		c.delivery.place.Owner = c
+		c.delivery.inLineSince = s.now
+		p.holding.Waiting++
+		if p.Reserve(clock(s.now), &c.delivery.place) {
+			s.placed(p, c)
+		} else {
+			s.events.push(event{at: s.now + int64(prefetch.Patience), kind: eventImpatient, call: c})
+			s.watch(p)
+		}
 	}
-	c.delivery.leased = true
-	c.delivery.ticket = b.window.Begin(clock(s.now), load)
-	b.leased++
-	return true
+	s.askLater()
+}
+
+// askingPool returns the pool that gets the next lease, or nil. As at the real broker, one that has a free place comes first.
+func (s *Sim) askingPool() (best *pool) {
+	var bestRank int
+	for i := range s.nodes {
+		if !s.nodes[i].up {
+			continue
+		}
+		p := s.pool(&s.nodes[i], 0)
+		leases, ahead := p.holding.Want(p.Offer(clock(s.now)))
+		held := p.holding.Running + p.holding.Waiting
+		rank := held
+		if held >= leases-ahead {
+			rank += math.MaxInt32
+		}
+		if held < leases && (best == nil || rank < bestRank) {
+			best = p
+			bestRank = rank
+		}
+	}
+	return best
+}
+
+// placed submits an event that has got its place.
+func (s *Sim) placed(p *pool, c *call) {
+	c.delivery.inLineSince = -1
+	p.holding.Waiting--
+	p.holding.Running++
+	if !s.submit(p.node, c) {
+		p.Release(&c.delivery.place)
+		s.returnEvent(c)
+	}
+}
+
+// loseLine returns an event to the broker if it is still waiting for its place.
+func (s *Sim) loseLine(c *call) {
+	if c.delivery.inLineSince != s.now-int64(prefetch.Patience) {
+		return
+	}
+	p := s.pool(&s.nodes[c.node], 0)
+	p.Release(&c.delivery.place)
+	p.holding.Waiting--
+	p.holding.Running++
+	c.delivery.inLineSince = -1
+	s.returnEvent(c)
+}
+
+// returnEvent ends the lease of an event that has not begun.
+func (s *Sim) returnEvent(c *call) {
+	s.endLease(c, window.Returned)
+	s.enqueue(c)
 }
 
 // endLease tells the window how an event's call has ended.
 func (s *Sim) endLease(c *call, o window.Outcome) {
-	if !c.delivery.leased {
-		return
-	}
 	s.broker.window.End(clock(s.now), s.windowLoad(), c.delivery.ticket, window.Call{Outcome: o, Ran: time.Duration(s.now - c.begun), CPU: time.Duration(c.work)})
 	s.broker.leased--
-	c.delivery.leased = false
-}
-
-// holdEvent returns an event to the broker.
-func (s *Sim) holdEvent(c *call) {
-	b := &s.broker
-	b.waiting.push(c)
-	if b.step == 0 {
-		s.events.push(event{at: s.now + offerEvery, kind: eventOffer})
-	}
-	b.step = s.cfg.Nodes
-}
-
-// offerEvents offers twice as many events as last time, unless one has been refused since.
-func (s *Sim) offerEvents() {
-	b := &s.broker
-	n := min(b.step, b.waiting.len())
-	b.step = 2 * n
-	if n > 0 {
-		s.events.push(event{at: s.now + offerEvery, kind: eventOffer})
-	}
-	for range n {
-		s.offerEvent()
-	}
-}
-
-func (s *Sim) offerEvent() {
-	if c := s.broker.waiting.pop(); c != nil {
-		s.arrive(c)
-	}
+	s.pool(&s.nodes[c.node], 0).holding.Running--
 }
 
 // beginEvent records that an event has got its slot.
@@ -181,7 +223,6 @@ func (s *Sim) abort(c *call, why scale.Failure) {
 	s.release(c, 0)
 	why.Took = time.Duration(s.now - c.begun)
 	crowded := in.p.Crowded(clock(s.now), c.slot, why)
-	s.policy.responded(s, c, false)
 	outcome := window.Failed
 	if crowded {
 		outcome = window.Returned
@@ -195,7 +236,7 @@ func (s *Sim) abort(c *call, why scale.Failure) {
 		retry.delivery.failures++
 	}
 	if retry.delivery.failures < attempts {
-		s.holdEvent(&retry)
+		s.enqueue(&retry)
 		return
 	}
 	s.broker.report.Failed++

@@ -306,8 +306,11 @@ func (s *Sim) handle(e *event) {
 		s.tick()
 	case eventReap:
 		s.reap()
-	case eventOffer:
-		s.offerEvents()
+	case eventAsk:
+		s.broker.asking = false
+		s.leaseEvents()
+	case eventImpatient:
+		s.loseLine(e.call)
 	case eventTimeout:
 		s.timeOut(e.call)
 	case eventPolicy:
@@ -339,9 +342,11 @@ func (s *Sim) work(n *node, gen uint32) {
 	s.arm(n)
 }
 
-// arrive submits a call through a random entry node.
+// arrive submits a call through a random entry node, or gives an event to the broker.
 func (s *Sim) arrive(c *call) {
-	if !s.leaseEvent(c) {
+	if s.cfg.Workload.Events {
+		s.enqueue(c)
+		s.leaseEvents()
 		return
 	}
 	for range 100 {
@@ -374,16 +379,12 @@ func (s *Sim) place(c *call) {
 
 // reject handles a call that no node would take.
 func (s *Sim) reject(c *call) {
-	s.endLease(c, window.Returned)
-	switch w := &s.cfg.Workload; {
-	case w.Events && s.now-c.at < int64(w.Slack): // the broker offers it again
-		s.holdEvent(c)
-	case w.Slack > 0:
+	if s.cfg.Workload.Slack > 0 {
 		s.open--
 		s.spare = append(s.spare, c)
-	default:
-		s.events.push(event{at: s.now + retryAfter, kind: eventArrive, call: c})
+		return
 	}
+	s.events.push(event{at: s.now + retryAfter, kind: eventArrive, call: c})
 }
 
 // send moves a call to a node.
@@ -447,12 +448,13 @@ func (s *Sim) reply(c *call) {
 		s.arrive(c) // the client retries through another entry node
 		return
 	}
-	s.policy.responded(s, c, false)
 	s.stats.done(s, c)
 	if s.cfg.Workload.Events {
 		s.broker.report.Last = time.Duration(s.now)
 		s.endLease(c, window.Succeeded)
-		s.offerEvent()
+		s.leaseEvents()
+	} else {
+		s.policy.responded(s, c, false)
 	}
 	s.open--
 	s.spare = append(s.spare, c)
@@ -460,6 +462,10 @@ func (s *Sim) reply(c *call) {
 
 // refused retries a refused call on another node.
 func (s *Sim) refused(c *call) {
+	if s.cfg.Workload.Events {
+		s.returnEvent(c)
+		return
+	}
 	s.policy.responded(s, c, true)
 	if c.broken {
 		s.gossip.cut(c.entry, c.node)

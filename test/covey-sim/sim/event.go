@@ -29,8 +29,10 @@ const (
 	eventTick
 	// eventReap: nodes stop their expired idle instances.
 	eventReap
-	// eventOffer: the dispatchers offer waiting events again.
-	eventOffer
+	// eventAsk: the nodes ask for leases again.
+	eventAsk
+	// eventImpatient: an event has waited too long for its place. Ignored if it has got one.
+	eventImpatient
 	// eventTimeout: an event's time is up. Ignored if it has ended.
 	eventTimeout
 	// eventPolicy belongs to the policy.

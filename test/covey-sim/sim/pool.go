@@ -8,6 +8,7 @@ import (
 
 	"github.com/covey-dev/covey/executor/scale"
 	"github.com/covey-dev/covey/internal/capacity"
+	"github.com/covey-dev/covey/internal/prefetch"
 )
 
 // reapEvery is how often a node checks for expired idle instances, as in package
@@ -25,10 +26,11 @@ type pool struct {
 
 	all          []*instance // ready instances
 	min          int
-	demand       float64 // as counted in node.demand
-	sampleAt     int64   // of the next sample, or 0
-	observations int     // of its instances' memory
-	listed       bool    // in node.used
+	demand       float64          // as counted in node.demand
+	sampleAt     int64            // of the next sample, or 0
+	observations int              // of its instances' memory
+	listed       bool             // in node.used
+	holding      prefetch.Holding // of events
 }
 
 // load is a node's load for one function.
@@ -79,6 +81,7 @@ func (s *Sim) submit(n *node, c *call) bool {
 	c.request = scale.Call{Owner: c}
 	if s.cfg.Workload.Events {
 		c.request.Class = scale.Event
+		c.request.Place = &c.delivery.place
 	}
 	if s.fixed() && !s.prepareFixed(p, c) {
 		return false
@@ -117,6 +120,8 @@ func (s *Sim) carryOut(p *pool) {
 			s.refuse(p, d.Call.Owner.(*call))
 		case d.Call != nil:
 			s.run(d.Call.Owner.(*call), d.Slot)
+		case d.Place != nil:
+			s.placed(p, d.Place.Owner.(*call))
 		case s.fixed() || !s.start(p):
 			p.Decline(scale.NoRoom)
 		}

@@ -4,71 +4,45 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/prefetch"
 	"github.com/covey-dev/covey/plugins"
 )
 
-// limited makes f take at most *room calls at once, each for took. It returns the running calls.
-func (b *fixture) limited(room *atomic.Int32, took time.Duration) *atomic.Int32 {
-	return b.limitedBy(room, func() time.Duration { return took })
-}
-
-func (b *fixture) limitedBy(room *atomic.Int32, took func() time.Duration) *atomic.Int32 {
-	running := new(atomic.Int32)
-	b.invoke = func(ctx context.Context, _ *plugins.Call) (*plugins.Result, error) {
-		b.mu.Lock()
-		full := running.Load() >= room.Load()
-		if !full {
-			running.Add(1)
-		}
-		b.mu.Unlock()
-		if full {
-			return nil, &SaturatedError{Room: func() int { return max(int(room.Load()-running.Load()), 0) }}
-		}
-		defer running.Add(-1)
-		select {
-		case <-time.After(took()):
-		case <-ctx.Done():
-		}
-		return &plugins.Result{}, nil
-	}
-	return running
-}
-
 func TestBacklogWaitsForASaturatedFunction(t *testing.T) {
 	run(t, func(t *testing.T, b *fixture) {
-		var room atomic.Int32
-		room.Store(2)
-		b.limited(&room, time.Second)
+		b.limited(2, time.Second)
 		for i := range 100 {
 			b.call(t, fmt.Sprint("r", i), nil)
 		}
-		time.Sleep(52 * time.Second) // longer than busyTimeout
+		time.Sleep(52 * time.Second) // longer than longWait
 		synctest.Wait()
 		for i := range 100 {
 			if r := b.result(t, fmt.Sprint("r", i)); r.Status != StatusSucceeded || r.Attempts != 1 {
 				t.Fatalf("result %+v", r)
 			}
 		}
-		if most := 300 + int(52*time.Second/growEvery); b.invoked() > most {
-			t.Errorf("%d calls for 100 events, want at most %d", b.invoked(), most)
+		if b.invoked() != 100 {
+			t.Errorf("%d calls for 100 events", b.invoked())
 		}
 	})
 }
 
 func TestBacklogScalesOutBeforeACallHasFinished(t *testing.T) {
 	run(t, func(t *testing.T, b *fixture) {
-		var room atomic.Int32
-		running := b.limited(&room, time.Minute)
+		running := b.limited(0, time.Minute)
 		for i := range 300 {
 			b.call(t, fmt.Sprint("r", i), nil)
 		}
 		time.Sleep(time.Second)
-		room.Store(300)
+		b.pool.resize(300)
 		time.Sleep(time.Second) // the calls must first be leased
 		synctest.Wait()
 		if n := running.Load(); n != 300 {
@@ -77,9 +51,135 @@ func TestBacklogScalesOutBeforeACallHasFinished(t *testing.T) {
 	})
 }
 
+func TestNodeLeasesNothingThatItMustGiveBack(t *testing.T) {
+	for _, took := range []time.Duration{time.Millisecond, 50 * time.Millisecond, 10 * time.Second} {
+		t.Run(took.String(), func(t *testing.T) {
+			run(t, func(t *testing.T, b *fixture) {
+				b.limited(7, took)
+				var released atomic.Int32
+				b.fakeBroker.mu.Lock()
+				b.fail = func(txn *eventspb.Txn) error {
+					if txn.GetSettles()[0].GetVerdict() == eventspb.Verdict_VERDICT_RELEASE {
+						released.Add(1)
+					}
+					return nil
+				}
+				b.fakeBroker.mu.Unlock()
+				for i := range 300 {
+					b.call(t, fmt.Sprint("r", i), nil)
+				}
+				time.Sleep(44*took + time.Second)
+				if left := len(b.left(asyncF)); left > 0 || released.Load() > 0 || b.invoked() != 300 {
+					t.Errorf("%d events are left, after %d calls and %d releases", left, b.invoked(), released.Load())
+				}
+			})
+		})
+	}
+}
+
+func TestForwardedCallsKeepTheirNodeBusy(t *testing.T) {
+	for _, took := range []time.Duration{10 * time.Millisecond, time.Second} {
+		t.Run(took.String(), func(t *testing.T) {
+			run(t, func(t *testing.T, b *fixture) {
+				b.pool.change(func() { b.pool.remote = true })
+				b.limited(4, took)
+				for i := range 200 {
+					b.call(t, fmt.Sprint("r", i), nil)
+				}
+				time.Sleep(200 / 4 * took * 3 / 2)
+				if left := len(b.left(asyncF)); left > 0 {
+					t.Errorf("%d of 200 events are left", left)
+				}
+			})
+		})
+	}
+}
+
+func TestTwoQueuesOfOneFunctionShareItsPlaces(t *testing.T) {
+	for _, took := range []time.Duration{10 * time.Millisecond, time.Second} {
+		t.Run(took.String(), func(t *testing.T) {
+			run(t, func(t *testing.T, b *fixture) {
+				const other = "async/default/g"
+				b.rules[other] = b.rule
+				b.limited(2, took)
+				for i := range 400 {
+					b.call(t, fmt.Sprint("r", i), nil)
+				}
+				time.Sleep(50 * took)
+				for i := range 10 {
+					m := &eventspb.Message{Id: fmt.Sprint("other", i), TimeUnixMs: time.Now().UnixMilli()}
+					if _, err := b.Append(t.Context(), &eventspb.Append{Queue: other, Message: events.Encode(m)}); err != nil {
+						t.Fatal(err)
+					}
+				}
+				time.Sleep(100 * took)
+				if left, first := len(b.left(other)), len(b.left(asyncF)); left > 0 || first == 0 {
+					t.Errorf("the second queue has %d events left, and the first %d", left, first)
+				}
+			})
+		})
+	}
+}
+
+// outside processes so many batches of an engine outside the cluster at once, and returns how many are done.
+func (b *fixture) outside(t *testing.T, batches int) int {
+	var wg sync.WaitGroup
+	var done atomic.Int32
+	for i := range batches {
+		wg.Go(func() {
+			d := &eventspb.Delivery{Lease: &eventspb.Lease{Queue: asyncF, Attempt: 1}, Message: &eventspb.Message{Id: fmt.Sprint(i)}}
+			for range 100 {
+				verdicts, err := b.d.Process(t.Context(), &events.Work{Queue: asyncF, Tasks: []*events.Task{{Delivery: d, Revoked: context.Background()}}})
+				if err != nil || verdicts[0].GetVerdict() != eventspb.Verdict_VERDICT_RELEASE {
+					if verdicts[0].GetVerdict() == eventspb.Verdict_VERDICT_DONE {
+						done.Add(1)
+					}
+					return
+				}
+			}
+		})
+	}
+	wg.Wait()
+	return int(done.Load())
+}
+
+func TestEventsOfAnOutsideEngineWaitForAPlace(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
+		b.limited(5, 100*time.Millisecond)
+		began := time.Now()
+		if done := b.outside(t, 100); done != 100 || time.Since(began) > 2*time.Second+2*minRefusalBackoff {
+			t.Errorf("%d of 100 calls are done after %v on the fake clock", done, time.Since(began))
+		}
+	})
+}
+
+func TestEventsOfAnOutsideEngineDoNotFloodAPool(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
+		const timeout, query = 5 * time.Second, 200 * time.Millisecond
+		b.d.cfg.CPUs = 2
+		b.d.cfg.WindowTimeout = func(string) time.Duration { return timeout }
+		connections := make(chan struct{}, 8)
+		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
+			began := time.Now()
+			select {
+			case connections <- struct{}{}:
+			case <-time.After(timeout):
+				return nil, plugins.ErrTimeout
+			}
+			time.Sleep(query)
+			<-connections
+			return &plugins.Result{Steps: []plugins.Step{{Name: plugins.StepRun, Took: time.Since(began)}}}, nil
+		}
+		began := time.Now()
+		if done := b.outside(t, 800); done != 800 || time.Since(began) > 800/8*query*5/4 {
+			t.Errorf("%d of 800 calls are done after %v on the fake clock", done, time.Since(began))
+		}
+	})
+}
+
 func TestDrainReleasesEventsOfASaturatedFunction(t *testing.T) {
 	run(t, func(t *testing.T, b *fixture) {
-		b.limited(new(atomic.Int32), 0)
+		b.limited(0, 0)
 		b.call(t, "r", nil)
 		synctest.Wait()
 		b.d.Drain()
@@ -146,13 +246,11 @@ func TestNodeHoldsOnlyWhatItCanStartSoon(t *testing.T) {
 		t.Run(fmt.Sprint("job ", job), func(t *testing.T) {
 			run(t, func(t *testing.T, b *fixture) {
 				b.rule.Job = job
-				var room atomic.Int32
-				room.Store(50)
-				running := b.limited(&room, 10*time.Second)
+				running := b.limited(50, 10*time.Second)
 				for i := range 200 {
 					b.call(t, fmt.Sprint("r", i), nil)
 				}
-				time.Sleep(lookAhead) // the surplus of the ramp goes back
+				time.Sleep(prefetch.LookAhead)
 				synctest.Wait()
 				if held := b.held(asyncF); running.Load() != 50 || held != 50 {
 					t.Errorf("the node holds %d calls and runs %d", held, running.Load())
@@ -174,11 +272,9 @@ func TestWhatQuickCallsHaveLeasedAheadGoesBackBehindALongOne(t *testing.T) {
 		t.Run(fmt.Sprint(attempts, " attempts"), func(t *testing.T) {
 			run(t, func(t *testing.T, b *fixture) {
 				b.rule.Retry.Attempts = attempts
-				var room atomic.Int32
-				room.Store(1)
 				var took atomic.Int64
 				took.Store(int64(10 * time.Millisecond))
-				running := b.limitedBy(&room, func() time.Duration { return time.Duration(took.Load()) })
+				running := b.limitedBy(1, func() time.Duration { return time.Duration(took.Load()) })
 				for i := range 300 {
 					b.call(t, fmt.Sprint("r", i), nil)
 				}
@@ -188,7 +284,7 @@ func TestWhatQuickCallsHaveLeasedAheadGoesBackBehindALongOne(t *testing.T) {
 					t.Errorf("the node holds %d quick calls", held)
 				}
 				took.Store(int64(time.Minute))
-				time.Sleep(lookAhead + 3*growEvery)
+				time.Sleep(prefetch.LookAhead + prefetch.Patience + 2*prefetch.AskEvery)
 				asked := b.invoked()
 				for range 100 {
 					synctest.Wait()
@@ -205,6 +301,7 @@ func TestWhatQuickCallsHaveLeasedAheadGoesBackBehindALongOne(t *testing.T) {
 func TestOnlyAttemptDoesNotWaitOnTheNodeForABusyFunction(t *testing.T) {
 	run(t, func(t *testing.T, b *fixture) {
 		b.rule.Retry.Attempts = 1
+		b.pool.resize(8)
 		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
 			return nil, &plugins.BusyError{RetryAfter: time.Second}
 		}

@@ -7,39 +7,40 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/prefetch"
 )
 
 // A commit, with the lease request that follows it, costs the cluster several times as much as an empty call.
 // So while a node has a line of quick calls, those that finish within groupFor share one transaction.
 const (
-	// groupFor is a tenth of lookAhead, so the leases that a group keeps hardly shorten the line.
-	groupFor = lookAhead / 10
+	// groupFor is a tenth of prefetch.LookAhead, so the leases that a group keeps hardly shorten the line.
+	groupFor = prefetch.LookAhead / 10
 	// minLine is how many calls must wait on the node. With fewer, it may soon need the next leases.
 	minLine = 8
 	// maxGroup and maxGroupedBytes, which limits each member's result, keep a group within events.MaxTxnBytes.
 	maxGroup, maxGroupedBytes = 64, 4 << 10
 )
 
-// group holds the settlements of a queue that will commit together. Its first member commits it.
-type group struct {
-	all []settlement // guarded by pacers.mu until closed is closed
+// groupCommit holds the settlements of a queue that will commit together. Its first member commits it.
+type groupCommit struct {
+	all []settlement // guarded by holding.mu until closed is closed
 	// closed is closed once the group takes no more members, and done once it has been settled.
 	closed, done chan struct{}
 }
 
 // settleInGroup is like settle, but may first wait for other batches of the queue.
-func (d *Dispatcher) settleInGroup(ctx context.Context, queue string, all []settlement) {
-	var g *group
+func (d *Dispatcher) settleInGroup(ctx context.Context, h *holding, queue string, all []settlement) {
+	var g *groupCommit
 	var first bool
 	if len(all) == 1 && all[0].groupable() {
-		g, first = d.pacers.joinGroup(queue, all[0])
+		g, first = h.joinCommit(all[0])
 	}
 	switch {
 	case g == nil:
 		d.settle(ctx, queue, all)
 	case first:
 		defer close(g.done)
-		timeout := time.AfterFunc(groupFor, func() { d.pacers.closeGroup(queue, g) })
+		timeout := time.AfterFunc(groupFor, func() { h.closeCommit(g) })
 		defer timeout.Stop()
 		<-g.closed
 		d.settle(ctx, queue, g.all)
@@ -57,40 +58,36 @@ func (c *settlement) groupable() bool {
 	return done && independent && small
 }
 
-// joinGroup adds c to its queue's open group, or opens one. It returns nil if c should commit alone.
-func (p *pacers) joinGroup(queue string, c settlement) (g *group, first bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	w := p.windows[queue]
-	if w == nil {
-		return nil, false
-	}
-	shortLine := w.waiting.Len() < minLine
-	first = w.group == nil
+// joinCommit adds c to the queue's open group commit, or opens one. It returns nil if c should commit alone.
+func (h *holding) joinCommit(c settlement) (g *groupCommit, first bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	shortLine := h.Waiting < minLine
+	first = h.commit == nil
 	if first && shortLine {
 		return nil, false
 	}
 	if first {
-		w.group = &group{closed: make(chan struct{}), done: make(chan struct{})}
+		h.commit = &groupCommit{closed: make(chan struct{}), done: make(chan struct{})}
 	}
-	g = w.group
+	g = h.commit
 	g.all = append(g.all, c)
 	if shortLine || len(g.all) == maxGroup {
-		w.closeGroupLocked()
+		h.closeCommitLocked()
 	}
 	return g, first
 }
 
-// closeGroup closes g, unless it is closed already. A member's lease keeps the window from being forgotten.
-func (p *pacers) closeGroup(queue string, g *group) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if w := p.windows[queue]; w != nil && w.group == g {
-		w.closeGroupLocked()
+// closeCommit closes g, unless it is closed already.
+func (h *holding) closeCommit(g *groupCommit) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.commit == g {
+		h.closeCommitLocked()
 	}
 }
 
-func (w *window) closeGroupLocked() {
-	close(w.group.closed)
-	w.group = nil
+func (h *holding) closeCommitLocked() {
+	close(h.commit.closed)
+	h.commit = nil
 }

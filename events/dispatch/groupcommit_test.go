@@ -26,9 +26,8 @@ func TestOnlyQuickCallsShareTheirCommits(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			run(t, func(t *testing.T, b *fixture) {
-				var room, commits atomic.Int32
-				room.Store(1)
-				b.limited(&room, tc.took)
+				var commits atomic.Int32
+				b.limited(1, tc.took)
 				b.fakeBroker.mu.Lock()
 				b.fail = func(txn *eventspb.Txn) error {
 					if tc.loseOne && len(txn.GetPuts()) > 1 {
