@@ -8,12 +8,14 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/nodetest"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestAsynchronousCallsRunAndReachTheirDestination(t *testing.T) {
@@ -63,4 +65,44 @@ func TestAsynchronousCallsRunAndReachTheirDestination(t *testing.T) {
 	if _, err := cl.InvokeAsync(ctx, &client.Call{Function: "nobody"}, client.AsyncOptions{}); !errors.Is(err, client.ErrNotFound) {
 		t.Errorf("unknown function: %v", err)
 	}
+}
+
+func TestWaitOutlastsAChangeOfLeader(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t, 3)
+	c.AwaitVoters(3)
+	deploy(t, c, "echo", "echo", wire.FunctionSpec{})
+	cl := c.Client()
+	defer cl.Close()
+	id, err := cl.InvokeAsync(t.Context(), &client.Call{Function: "echo"}, client.AsyncOptions{Delay: time.Hour})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var waiting, waiters sync.WaitGroup
+	for _, n := range c.Nodes {
+		waiting.Add(1)
+		answered := sync.OnceFunc(waiting.Done)
+		waiters.Go(func() {
+			defer answered()
+			own := c.Client(n)
+			defer own.Close()
+			call, err := own.WatchInvocation(t.Context(), "", id, func(*wire.Invocation) bool { answered(); return true })
+			if err != nil || call.Status != wire.InvocationCancelled {
+				t.Errorf("through %s: %+v, %v", n.Config.Name, call, err)
+			}
+		})
+	}
+	waiting.Wait()
+	testenv.Poll(t, func() error {
+		for _, n := range c.Nodes {
+			if n.EventsLeader() == string(n.Cluster().ID()) {
+				return n.Events().Group().TransferLeadership(t.Context(), "")
+			}
+		}
+		return errors.New("the events have no leader")
+	})
+	if err := cl.CancelInvocation(t.Context(), "", id); err != nil {
+		t.Fatal(err)
+	}
+	waiters.Wait()
 }

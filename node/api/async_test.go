@@ -82,6 +82,10 @@ func (*fakeCalls) Group(context.Context, string, string, time.Duration) (*events
 	return new(eventspb.GroupInfo), nil
 }
 
+func (*fakeCalls) SetReport(context.Context, string, string, []byte) error { return nil }
+
+func (*fakeCalls) Report(context.Context, string, string) ([]byte, error) { return nil, nil }
+
 func (*fakeCalls) CancelAllRisk(context.Context, string, async.Selector) (string, error) {
 	return "", nil
 }
@@ -146,6 +150,29 @@ func TestCallsThatNobodyWaitsForAreStored(t *testing.T) {
 				t.Errorf("stored %+v, want %+v", got, c.want)
 			}
 		})
+	}
+}
+
+func TestInvalidOptionsAreRefusedByName(t *testing.T) {
+	t.Parallel()
+	n := newFakeNode(t)
+	s := newServer(t, n)
+	for _, c := range []struct{ query, header, value, says string }{
+		{"?async=true", wire.HeaderGroup, strings.Repeat("g", wire.MaxGroup+1), "the limit is 256"},
+		{"?async=true", wire.HeaderGroup, "M\xfcller", "not UTF-8"},
+		{"?async=true", wire.HeaderPriority, "HIGH", "high, normal or low"},
+		{"?async=true", wire.HeaderOrderKey, strings.Repeat("k", wire.MaxKey+1), "the limit is 4096"},
+		{"?async=true", wire.HeaderReplace, "true", "needs an idempotency key"},
+		{"?async=true", wire.HeaderReplace, "yes", "true or false"},
+		{"?async=true", wire.HeaderDelay, "-1", "366 days"},
+		{"?async=true", wire.HeaderDelay, "9223372036854775807", "366 days"},
+		{"", wire.HeaderGroup, "acme", "needs an asynchronous call"},
+		{"", wire.HeaderOrderKey, "doc", "needs an asynchronous call"},
+	} {
+		w := do(s, "POST", "/v1/functions/echo/invocations"+c.query, n.invoker, "event", c.header, c.value)
+		if w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), c.says) || len(n.calls.accepted) > 0 {
+			t.Errorf("%s: %.20s: got %d %s", c.header, c.value, w.Code, w.Body)
+		}
 	}
 }
 
