@@ -25,6 +25,7 @@ import (
 	"github.com/covey-dev/covey/events/notify"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/egress"
+	"github.com/covey-dev/covey/internal/prefetch"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/test/testenv"
@@ -350,7 +351,11 @@ func TestCallThatRunsOnceNeverRunsLater(t *testing.T) {
 	})
 }
 
-func (*fixture) Room(*plugins.Call) func() int { return func() int { return 1000 } }
+// Offer implements dispatch.Invoker. The test's function needs no place.
+func (*fixture) Offer(*plugins.Call) (prefetch.Offer, bool) { return prefetch.Offer{}, false }
+
+// Reserve implements dispatch.Invoker.
+func (*fixture) Reserve(*plugins.Call) dispatch.Place { return nil }
 
 func (*fixture) Fetch(_ context.Context, req *plugins.Call) (*plugins.Input, func(), error) {
 	return req.Input, func() {}, nil
