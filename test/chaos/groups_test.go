@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/covey-dev/covey/node/client"
@@ -19,13 +20,13 @@ type tenants struct {
 	c      *cluster
 	client *client.Client
 	// acknowledged holds the IDs of each group's accepted calls.
-	acknowledged map[string][]string
+	acknowledged [len(tenantGroups)][]string
 }
 
 const tenantFunction = "tenants"
 
 // Only the last two groups have calls that are replaced or cancelled.
-var tenantGroups = []string{"large", "small", "debounced", "regretted"}
+var tenantGroups = [...]string{"large", "small", "debounced", "regretted"}
 
 func (c *cluster) tenants(cl *client.Client) *tenants {
 	nodetest.Deploy(c.t, cl, tenantFunction, filepath.Join(c.bin, "echo"), wire.FunctionSpec{MemoryBytes: 64 << 20, Concurrency: 4})
@@ -33,31 +34,39 @@ func (c *cluster) tenants(cl *client.Client) *tenants {
 	if _, err := cl.PutTrigger(c.t.Context(), "default", tenantFunction, spec, 0); err != nil {
 		c.t.Fatal(err)
 	}
-	return &tenants{c: c, client: cl, acknowledged: map[string][]string{}}
+	return &tenants{c: c, client: cl}
 }
 
-// run makes requests until stop is done. Any of them may fail.
+// run makes requests for each group until stop is done. Any of them may fail.
 func (s *tenants) run(stop context.Context) {
+	var senders sync.WaitGroup
+	for i, group := range tenantGroups {
+		senders.Go(func() { s.acknowledged[i] = s.send(stop, group) })
+	}
+	senders.Wait()
+}
+
+func (s *tenants) send(stop context.Context, group string) (acknowledged []string) {
 	for n := 0; stop.Err() == nil; n++ {
 		ctx, cancel := context.WithTimeout(stop, publishTimeout)
-		group := tenantGroups[n%len(tenantGroups)]
-		if group == "regretted" && rand.IntN(5) == 0 {
-			_, _ = s.client.CancelInvocations(ctx, "default", wire.Selector{Group: group})
-		}
 		in := tenantCalls(group, n)
 		if out, err := s.client.SubmitInvocations(ctx, "default", tenantFunction, in); err == nil && len(out.Refused) == 0 {
 			for _, call := range in.Calls {
-				s.acknowledged[group] = append(s.acknowledged[group], call.ID)
+				acknowledged = append(acknowledged, call.ID)
 			}
 		}
+		if group == "regretted" && n%2 == 0 {
+			_, _ = s.client.CancelInvocations(ctx, "default", wire.Selector{Group: group})
+		}
 		cancel()
-		wait(stop, pause)
+		wait(stop, 5*pause)
 	}
+	return acknowledged
 }
 
 func tenantCalls(group string, n int) wire.Submissions {
-	in := wire.Submissions{Key: fmt.Sprint("tenants-", n)}
-	for i := range map[string]int{"large": 5, "small": 1, "debounced": 1, "regretted": 2}[group] {
+	in := wire.Submissions{Key: fmt.Sprint(group, "-", n)}
+	for i := range map[string]int{"large": 5, "small": 1, "debounced": 2, "regretted": 2}[group] {
 		options := wire.CallOptions{Group: group, Priority: []string{wire.PriorityHigh, wire.PriorityNormal, wire.PriorityLow}[rand.IntN(3)]}
 		switch group {
 		case "large":
@@ -101,7 +110,7 @@ func (s *tenants) audit() {
 		if *counts != want {
 			t.Errorf("the counts are %+v, but the calls are %+v", *counts, want)
 		}
-		for _, id := range s.acknowledged[group] {
+		for _, id := range s.acknowledged[i] {
 			if mayCancel := i >= 2; status[id] == "" || status[id] == wire.InvocationCancelled && !mayCancel {
 				t.Errorf("%s was acknowledged, and has the status %q", id, status[id])
 			}
