@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -255,4 +257,16 @@ func TestDeliveryTellsHowLongItsMessageHasWaited(t *testing.T) {
 			o.Errorf("delivered %v and then %v", first, second)
 		}
 	})
+}
+
+func TestSettlementGoesWithoutItsWaitBesideOlderNodes(t *testing.T) {
+	t.Parallel()
+	for refusal, want := range map[error]int64{nil: 60_000, errdefs.ErrConflict: 0} {
+		c := &Client{finder: &finder{broker: &Broker{cfg: Config{RequireFeatures: func(context.Context, []string) error { return refusal }}}}}
+		txn := &eventspb.Txn{Settles: []*eventspb.Settle{{WaitedMs: 60_000}}}
+		c.dropUnusableWaits(t.Context(), txn)
+		if got := txn.GetSettles()[0].GetWaitedMs(); got != want {
+			t.Errorf("with the answer %v, the settlement has %d", refusal, got)
+		}
+	}
 }
