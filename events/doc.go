@@ -1,5 +1,5 @@
 // Package events defines the event system's interfaces and the names and limits of its
-// queues, streams and keyspaces. Package events/broker implements it.
+// queues, streams and keyspaces. Package events/broker implements it, and DESIGN.md follows an event to its function.
 //
 // # Model
 //

@@ -7,7 +7,7 @@ import (
 )
 
 // A message waits briefly for a node that suits it, and then takes any that may run it. This is delay scheduling
-// (Zaharia and others, EuroSys 2010). Each drawback of a node stands for a wait. See docs/adr/0121-the-lease-is-the-placement.md.
+// (Zaharia and others, EuroSys 2010). Each drawback of a node stands for a wait. See events/DESIGN.md.
 const (
 	// coldWait covers a warm node's round trip between two requests. Without it, a trickle would start instances everywhere.
 	coldWait = 100 * time.Millisecond

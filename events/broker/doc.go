@@ -26,7 +26,7 @@
 // # Placement
 //
 // A message runs on the node that leases it, so the leader places it: choose picks one of the nodes
-// that ask and may run it. See docs/adr/0121-the-lease-is-the-placement.md.
+// that ask and may run it. See events/DESIGN.md.
 //
 // # Policies
 //

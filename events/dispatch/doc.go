@@ -1,5 +1,5 @@
 // Package dispatch processes queued events. On every node it leases the messages that it
-// can start soon, invokes their functions and settles them.
+// has places for, invokes their functions and settles them. See events/DESIGN.md.
 //
 // # Message lifecycle
 //

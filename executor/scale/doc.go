@@ -12,7 +12,7 @@
 //   - Instances start for the rate of arrivals, by Little's law.
 //   - A burst waits. If calls keep arriving faster than they begin, the queue is kept short.
 //
-// Events can wait in their broker, so [Backlog] admits them by what whole calls have cost.
+// Events can wait in their broker, so a pool offers a [Place] only for as many as [Backlog] finds to fit.
 // [Need] says how many instances to have ready next time.
 //
 // For the workloads behind the rules, and the source of each constant, see docs/internals/scaling.md.
