@@ -9,7 +9,7 @@ import (
 )
 
 // A node protects its own CPUs and memory. What the calls of all nodes share can be protected only here, by a
-// queue's window and a function's rate. See docs/adr/0122-a-queue-protects-what-its-function-calls.md.
+// queue's window and a function's rate. See events/DESIGN.md.
 
 // evenBurst is the default size of a bucket, in time. A smaller one would lose tokens between two requests of a node.
 const evenBurst = 50 * time.Millisecond
@@ -178,6 +178,11 @@ func (q *queueState) describeHold(now time.Time) *eventspb.Hold {
 	h := q.holdReason(now)
 	if h != nil {
 		h.HangingMs = q.window.Hanging(now, q.load()).Milliseconds()
+		waited := q.lastWait
+		for _, r := range q.ready {
+			waited = max(waited, r.waited(now))
+		}
+		h.WaitingMs = waited.Milliseconds()
 	}
 	return h
 }

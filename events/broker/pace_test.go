@@ -51,6 +51,9 @@ func TestWindowKeepsABacklogOutOfAPool(t *testing.T) {
 		if h := p.held(); h.GetReason() != eventspb.Hold_REASON_WINDOW || h.GetLimit() < 12 || h.GetLimit() > 36 {
 			p.Errorf("the backlog is held by %v", h)
 		}
+		if h := p.held(); h.GetWaitingMs() < 4900 || h.GetWaitingMs() > 5100 {
+			p.Errorf("after 5 s on the fake clock, the next message has waited for %d ms", h.GetWaitingMs())
+		}
 		if ran, _ := p.after(6 * time.Second); len(ran) != 600 || longest > 4*query {
 			p.Errorf("%d calls have begun, and the longest took %v", len(ran), longest)
 		}

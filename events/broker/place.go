@@ -78,6 +78,11 @@ type readyMessage struct {
 	ticket uint64
 }
 
+// waited returns the time since the message became due.
+func (r *readyMessage) waited(now time.Time) time.Duration {
+	return max(now.Sub(time.UnixMilli(max(r.GetAcceptedMs(), r.GetDueMs()))), 0)
+}
+
 func (q *queueState) lane(version state.VersionKey) *lane {
 	if q.lanes[version] == nil {
 		q.lanes[version] = &lane{nodes: map[string]*laneNode{}}
@@ -130,7 +135,7 @@ func (l *leaseManager) match(q *queueState, now time.Time) (int, *leaseRequest) 
 			}
 			m := applicant{inputBytes: r.inputBytes, failedOn: r.GetFailedOn(), backlog: len(q.ready) >= minBacklog}
 			if !patient {
-				m.waited = max(now.Sub(time.UnixMilli(max(r.GetAcceptedMs(), r.GetDueMs()))), 0)
+				m.waited = r.waited(now)
 			}
 			for j := range nodes {
 				nodes[j].hasInput = slices.Contains(r.holders, nodes[j].node)
@@ -203,6 +208,7 @@ func (l *leaseManager) placed(c *messageLease, r *readyMessage, now time.Time) {
 	if lane.nodes[c.node] == nil {
 		lane.nodes[c.node] = new(laneNode)
 	}
+	c.queue.lastWait = r.waited(now)
 	c.placement = r.Placement
 	c.runner = lane.nodes[c.node]
 	c.runner.leases++

@@ -45,6 +45,8 @@ type queueState struct {
 	// window limits calls, which counts the leased batches whose calls have not ended. cpus and timeout are
 	// those of the message that it was last asked about.
 	window window.Window
+	// lastWait is how long the latest leased message had been ready.
+	lastWait time.Duration
 	// neighbors is shared by the queues of an app, which are likely to share its databases.
 	neighbors   *window.Neighbors
 	calls, cpus int

@@ -3731,7 +3731,9 @@ type Hold struct {
 	BaseUs   int64 `protobuf:"varint,3,opt,name=base_us,json=baseUs,proto3" json:"base_us,omitempty"`
 	LatestUs int64 `protobuf:"varint,4,opt,name=latest_us,json=latestUs,proto3" json:"latest_us,omitempty"`
 	// For how long the queue's calls have only timed out, or 0.
-	HangingMs     int64 `protobuf:"varint,5,opt,name=hanging_ms,json=hangingMs,proto3" json:"hanging_ms,omitempty"`
+	HangingMs int64 `protobuf:"varint,5,opt,name=hanging_ms,json=hangingMs,proto3" json:"hanging_ms,omitempty"`
+	// For how long the next messages, or the latest leased one, have been ready.
+	WaitingMs     int64 `protobuf:"varint,6,opt,name=waiting_ms,json=waitingMs,proto3" json:"waiting_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3797,6 +3799,13 @@ func (x *Hold) GetLatestUs() int64 {
 func (x *Hold) GetHangingMs() int64 {
 	if x != nil {
 		return x.HangingMs
+	}
+	return 0
+}
+
+func (x *Hold) GetWaitingMs() int64 {
+	if x != nil {
+		return x.WaitingMs
 	}
 	return 0
 }
@@ -4523,14 +4532,16 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\bupcoming\x18\xf4\x03 \x01(\x04R\bupcoming\x12)\n" +
 	"\x04hold\x18\t \x01(\v2\x15.covey.events.v1.HoldR\x04hold\x122\n" +
 	"\afailing\x18\n" +
-	" \x01(\v2\x18.covey.events.v1.FailingR\afailing\"\xd0\x02\n" +
+	" \x01(\v2\x18.covey.events.v1.FailingR\afailing\"\xef\x02\n" +
 	"\x04Hold\x124\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x1c.covey.events.v1.Hold.ReasonR\x06reason\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x01R\x05limit\x12\x17\n" +
 	"\abase_us\x18\x03 \x01(\x03R\x06baseUs\x12\x1b\n" +
 	"\tlatest_us\x18\x04 \x01(\x03R\blatestUs\x12\x1d\n" +
 	"\n" +
-	"hanging_ms\x18\x05 \x01(\x03R\thangingMs\"\xa6\x01\n" +
+	"hanging_ms\x18\x05 \x01(\x03R\thangingMs\x12\x1d\n" +
+	"\n" +
+	"waiting_ms\x18\x06 \x01(\x03R\twaitingMs\"\xa6\x01\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rREASON_PAUSED\x10\x01\x12\x18\n" +

@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// leapTime is how long a new window takes to leap while no call has finished.
-	leapTime = 6 * time.Second
+	// While no call has finished, a new window grows to blindCalls for each CPU within blindTime.
+	blindCalls, blindTime = 5, 6 * time.Second
 	// patience is how long a full window waits for a call to end before it grows anyway.
 	patience = 30 * time.Second
 	// forgetAfter is the pause after which the next backlog begins anew, because its inputs may differ.
@@ -138,7 +138,7 @@ func (w *Window) ramp(now time.Time, l Load, d time.Duration) int {
 	if slowdown, _ := l.Neighbors.crowd(now, w); slowdown > tolerance {
 		d = seconds(d.Seconds() / (slowdown * slowdown))
 	}
-	return int(math.Round(float64(max(l.CPUs, 1)) * min(1+(leap-1)*math.Pow(d.Seconds()/leapTime.Seconds(), 2), leap)))
+	return int(math.Round(float64(max(l.CPUs, 1)) * min(1+(blindCalls-1)*math.Pow(d.Seconds()/blindTime.Seconds(), 2), blindCalls)))
 }
 
 // Recheck returns when a limit that holds calls back may have risen.
