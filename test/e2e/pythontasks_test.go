@@ -1,12 +1,14 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/caller"
 	"github.com/covey-dev/covey/test/testenv"
 	"github.com/covey-dev/covey/test/testnet"
 )
@@ -19,7 +21,13 @@ func TestIntegrationPythonTasksCleanUpAfterATimeoutOrACancellation(t *testing.T)
 	c := newCluster(t, 1)
 	o, cl := operator{t, c.nodes[0].dir}, c.client()
 	o.do("deploy --yes %s", testenv.Tree(t, map[string]string{
-		"main.py": `import time, covey
+		"main.py": `import threading, time, covey
+started = time.time()
+def threaded(wait, context):
+    thread = threading.Thread(target=time.sleep, args=[wait])
+    thread.start()
+    thread.join()
+    return started
 def handler(name, context):
     try:
         covey.table("t").put(name + " began", 1)
@@ -33,6 +41,7 @@ defaults: {runtime: python, handler: main.handler, timeout: 2s}
 sources: {table/t: {}}
 functions:
   alone: {}
+  threaded: {handler: main.threaded, maxInstances: 1}
   workers: {concurrency: 4}
   job: {job: true}
   alone-long: {timeout: 10m}
@@ -58,6 +67,16 @@ functions:
 		}
 		_ = cl.CancelInvocation(t.Context(), "default", id) // after a timeout this only stops the retries, if there are any
 		written(name + " cleaned")
+	}
+
+	threaded := caller.NewFunction[int, float64](c.caller(), "threaded")
+	before, err := threaded.Invoke(t.Context(), 0)
+	check(t, err)
+	if _, err := threaded.Invoke(t.Context(), 600); !errors.Is(err, caller.ErrTimeout) {
+		t.Errorf("got %v", err)
+	}
+	if after, err := threaded.Invoke(t.Context(), 0); err != nil || after == before {
+		t.Errorf("the process with the thread has outlived its timeout: %v", err)
 	}
 }
 

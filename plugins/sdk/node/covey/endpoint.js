@@ -35,7 +35,8 @@ class Endpoint {
 	probed = -Infinity;
 	probing = false;
 
-	#url;
+	#library;
+	#address;
 	#caHash;
 	/** @type {Record<string, http.Agent>} */
 	#agents = {};
@@ -50,7 +51,10 @@ class Endpoint {
 	constructor(base, isFallback, { ca, token }) {
 		this.base = base;
 		this.isFallback = isFallback;
-		this.#url = new URL(base);
+		const url = new URL(base);
+		const isSecure = url.protocol === 'https:';
+		this.#library = isSecure ? https : http;
+		this.#address = { host: url.hostname.replace(/^\[|\]$/g, ''), port: Number(url.port || (isSecure ? 443 : 80)) };
 		const parts = token.split('_');
 		this.#caHash = !ca && parts.length === 3 ? parts[2] : '';
 		this.#connectTrusting(ca);
@@ -62,10 +66,9 @@ class Endpoint {
 	 */
 	#connectTrusting(ca) {
 		this.#trust = ca ? trusting(ca) : {};
-		const { Agent } = this.#url.protocol === 'https:' ? https : http;
 		for (const [lane, maxSockets] of Object.entries(lanes)) {
 			// A resumed session would skip checkServerIdentity, even if that has refused it.
-			this.#agents[lane] = new Agent({ keepAlive: true, maxSockets, timeout: idleMs, maxCachedSessions: 0, ...this.#trust });
+			this.#agents[lane] = new this.#library.Agent({ keepAlive: true, maxSockets, timeout: idleMs, maxCachedSessions: 0, ...this.#trust });
 		}
 	}
 
@@ -99,7 +102,7 @@ class Endpoint {
 		// Node writes each character of a header as one byte.
 		const headers = Object.fromEntries(Object.entries(exchange.headers).map(([name, value]) => [name, Buffer.from(value).toString('latin1')]));
 		return new Promise((resolve, reject) => {
-			const request = (this.#url.protocol === 'https:' ? https : http).request(this.#url, { method, path, headers, signal, agent: this.#agents[lane] });
+			const request = this.#library.request({ ...this.#address, method, path, headers, signal, agent: this.#agents[lane] });
 			const write = () => {
 				exchange.sent = true;
 				request.end(body);
@@ -139,9 +142,9 @@ class Endpoint {
 	 * @type {(signal: AbortSignal) => Promise<string>}
 	 */
 	#namedCA(signal) {
-		const host = this.#url.hostname.replace(/^\[|\]$/g, '');
+		const { host, port } = this.#address;
 		return new Promise((resolve, reject) => {
-			const socket = tls.connect({ host, port: Number(this.#url.port || 443), servername: isIP(host) ? undefined : host, rejectUnauthorized: false });
+			const socket = tls.connect({ host, port, servername: isIP(host) ? undefined : host, rejectUnauthorized: false });
 			signal.addEventListener('abort', () => socket.destroy(signal.reason));
 			socket.on('error', reject).once('secureConnect', () => {
 				let found = socket.getPeerX509Certificate();

@@ -180,6 +180,9 @@ class Call:
         except SystemExit:
             raise
         except Interrupted:
+            if self.stream is None and threading.active_count() > 1:
+                # Another thread may still do the call's work. The node kills a process that does not answer.
+                threading.Event().wait()
             return self.failed(Cancelled())
         except BaseException as exc:
             return self.failed(exc)

@@ -33,8 +33,11 @@ class Interrupter:
         signal.signal(_SIGNAL, self._on_signal)
 
     def start(self, call: Any) -> None:
-        """Interrupt a call's handler, unless it watches context.cancelled itself. Runs on any thread."""
-        if call.context._event is None:
+        """Interrupt a call's handler, unless it watches context.cancelled itself. Runs on any thread.
+
+        The steps of a durable function run on other threads, whose checkpoints an interrupt would disturb.
+        """
+        if call.context._event is None and "COVEY_DURABLE" not in os.environ:
             self._call = call
             start_new_thread(self._insist, (call,))
 
