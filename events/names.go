@@ -84,8 +84,8 @@ func Split(s string) (kind Kind, app, name string, err error) {
 	return Kind(k), app, name, nil
 }
 
-// ChainTo returns the queue for the calls that a function's executions make of a function with an async trigger.
-// Those have a queue for each callee, because the trigger's limits apply to a whole queue. callee is APP/NAME.
+// ChainTo returns the queue for the calls that a function's executions make of a plain function. Each callee has a queue,
+// because a node's places, the window and an async trigger's limits apply to a whole queue. callee is APP/NAME.
 func ChainTo(app, function, callee string) string { return Name(KindChain, app, function+"/"+callee) }
 
 // CutCallee divides the name that Split has returned for a durable function's queue. callee is empty unless the queue is one of ChainTo.

@@ -69,9 +69,8 @@ func (e *Engine) resolver(ctx context.Context, q *Checkpoint) (resolver, error) 
 // placeCall returns the queue and the group of a chained call.
 func (e *Engine) placeCall(h *durablepb.Execution, to *durablepb.Target) (queue, group string) {
 	group = e.groupOf(h)
-	callee := versionKey(to.App, to.Function, 0).FunctionKey()
 	// The group keeps the builds out of the cluster that know no queue for a callee.
-	if group != "" && to.Execution == "" && e.cfg.Retry(callee) != nil {
+	if group != "" && to.Execution == "" {
 		return events.ChainTo(h.App, h.Function, to.App+"/"+to.Function), group
 	}
 	return RefOf(h).name(events.KindChain), group

@@ -155,6 +155,19 @@ func TestChainedCallsKeepTheGroupLimitOfTheirCalleesTrigger(t *testing.T) {
 	})
 }
 
+// A node leases a queue's messages only while their function has places, so in a shared queue a full callee would stop the others.
+func TestEachCalleeHasAQueueOfItsOwn(t *testing.T) {
+	simulate(t, func(f *fixture) {
+		f.knows(feature.Known())
+		f.cluster.Deploy("shop", "other", nil)
+		in := f.begin("a")
+		for _, callee := range []string{"plain", "other"} {
+			in.checkpoint(chained("call-"+callee, callee))
+			f.equal(f.next(0).call.Event.Queue, "chain/shop/order/shop/"+callee)
+		}
+	})
+}
+
 func TestCallsOfAnExecutionCountInItsGroup(t *testing.T) {
 	both := &eventspb.GroupInfo{Succeeded: 1, Failed: 1}
 	for name, tc := range map[string]struct {
