@@ -294,6 +294,23 @@ func TestCancelSaysWhenTheNextJobMayOverlap(t *testing.T) {
 	}
 }
 
+func TestCancelledJobCountsAsCancelledInItsGroup(t *testing.T) {
+	t.Parallel()
+	o := open(t, func(context.Context, *plugins.Call) (*plugins.Result, error) {
+		<-t.Context().Done() // the job is slow to stop
+		return nil, plugins.ErrCanceled
+	})
+	o.accept("r", func(c *dispatch.Submission) { c.Group = "acme" })
+	o.until("r", StatusRunning)
+	o.calls.cfg.Rules = func(string) *dispatch.Rule { return &dispatch.Rule{App: "default", Function: "f", Job: true} }
+	if _, err := o.calls.Cancel(t.Context(), "default", "r"); err != nil {
+		t.Fatal(err)
+	}
+	if got, want := o.counts("acme", 0), "0 waiting, 0 running, 0 succeeded, 0 failed, 1 cancelled"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
 func TestCallLookupIgnoresOtherQueues(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct{ name, queue string }{

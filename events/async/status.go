@@ -211,7 +211,11 @@ func (c *Calls) Cancel(ctx context.Context, app, id string) (overlaps bool, _ er
 		// The leader's notice would be lost with its term or with the job's node. Ending
 		// the lease is durable, and stops the job too.
 		lease := &eventspb.Lease{Queue: found.GetQueue(), Seq: found.GetSeq(), Attempt: found.GetAttempt()}
-		txn.Settles = []*eventspb.Settle{{Lease: lease, Verdict: eventspb.Verdict_VERDICT_DONE}}
+		settle := &eventspb.Settle{Lease: lease, Verdict: eventspb.Verdict_VERDICT_DONE}
+		if s.Group != "" {
+			settle.Ending = eventspb.Ending_ENDING_CANCELLED
+		}
+		txn.Settles = []*eventspb.Settle{settle}
 		m := s.stored.GetMessage()
 		overlaps = m.GetKey() != "" || m.GetAttributes()[asserted.Scheduled] != ""
 	}
