@@ -81,10 +81,7 @@ func (b *batch) age(d *eventspb.Delivery) time.Duration {
 	if b.kind != events.KindAsync && d.GetLease().GetAttempt() <= 1 && d.GetLastReason() == "" {
 		return 0
 	}
-	age := d.GetAgeMs()
-	if b.retryOf(d.GetMessage()).FreeWaits {
-		age = max(0, age-d.GetWaitedMs())
-	}
+	age := b.retryOf(d.GetMessage()).ageMs(d)
 	if b.kind == events.KindAsync {
 		delay, _ := strconv.ParseInt(d.GetMessage().GetAttributes()[attrDelay], 10, 64) // most calls have none
 		age = max(0, age-delay)

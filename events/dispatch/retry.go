@@ -23,6 +23,26 @@ func (r Retry) mayRetry(t *eventspb.Delivery, o *outcome) bool {
 	return r.postpones(o) || r.allows(attemptOf(t), crashes)
 }
 
+// ageMs returns a message's age, without the waits that do not count towards MaxAge.
+func (r Retry) ageMs(t *eventspb.Delivery) int64 {
+	if r.FreeWaits {
+		return max(0, t.GetAgeMs()-t.GetWaitedMs())
+	}
+	return t.GetAgeMs()
+}
+
+// minFreeWait is the shortest wait that a retry's age leaves out. A shorter one does not matter beside
+// MaxAge, and is not worth the first use of a feature, which rules out a downgrade.
+const minFreeWait = time.Minute
+
+// freeWaitMs returns Settle.waited_ms for a message that is delivered again.
+func (r Retry) freeWaitMs(t *eventspb.Delivery) int64 {
+	if !r.FreeWaits || t.GetWaitedMs() < minFreeWait.Milliseconds() {
+		return 0
+	}
+	return t.GetWaitedMs()
+}
+
 // schedule makes s deliver a message again after a failure. age is how much of MaxAge the message has used.
 func (r Retry) schedule(s *eventspb.Settle, t *eventspb.Delivery, o *outcome, age time.Duration) {
 	delay := max(o.after, r.delay(attemptOf(t)))
@@ -52,9 +72,9 @@ func (r Retry) After(t *eventspb.Delivery, failure error) *eventspb.Settle {
 	}
 	var age time.Duration
 	if t.GetLastReason() != "" { // as for an event, it counts from the first delivery
-		age = time.Duration(t.GetAgeMs()) * time.Millisecond
+		age = time.Duration(r.ageMs(t)) * time.Millisecond
 	}
-	s := &eventspb.Settle{Lease: t.GetLease(), Reason: o.storedReason(), Crashed: o.crashed()}
+	s := &eventspb.Settle{Lease: t.GetLease(), Reason: o.storedReason(), Crashed: o.crashed(), WaitedMs: r.freeWaitMs(t)}
 	r.schedule(s, t, &o, age)
 	if r.MaxAge > 0 && age+time.Duration(s.GetDelayMs())*time.Millisecond > r.MaxAge {
 		return nil

@@ -121,3 +121,17 @@ func TestRequestedDelayUsesNoAttempt(t *testing.T) {
 		})
 	}
 }
+
+func TestChainedCallsWaitCountsOnlyTowardsAnExplicitMaxAge(t *testing.T) {
+	waited := (7 * time.Hour).Milliseconds()
+	d := &eventspb.Delivery{Lease: &eventspb.Lease{Attempt: 2}, LastReason: "down", AgeMs: waited + 10_000, WaitedMs: waited}
+	failure := &plugins.FunctionError{Type: "Down"}
+	retry := DefaultRetry()
+	if s := retry.After(d, failure); s.GetVerdict() != eventspb.Verdict_VERDICT_RETRY || s.GetWaitedMs() != waited {
+		t.Errorf("with the default, got %v", s)
+	}
+	retry.FreeWaits = false
+	if s := retry.After(d, failure); s != nil {
+		t.Errorf("with an explicit maxAge, got %v", s)
+	}
+}

@@ -165,15 +165,11 @@ func (b *batch) verdict(t *eventspb.Delivery, o *outcome) *eventspb.Settle {
 			o.kind = refused
 		}
 	}
-	if !final(s) && b.retryOf(t.GetMessage()).FreeWaits && t.GetWaitedMs() >= minFreeWait.Milliseconds() {
-		s.WaitedMs = t.GetWaitedMs()
+	if !final(s) {
+		s.WaitedMs = b.retryOf(t.GetMessage()).freeWaitMs(t)
 	}
 	return s
 }
-
-// minFreeWait is the shortest wait that a retry's age leaves out. A shorter one does not matter beside
-// MaxAge, and is not worth the first use of a feature, which rules out a downgrade.
-const minFreeWait = time.Minute
 
 // expires reports whether an event that has just failed would be too old at its next delivery. The age is
 // checked only after a failure, so an event never expires in a backlog or behind a paused trigger.
