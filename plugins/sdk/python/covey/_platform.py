@@ -347,7 +347,7 @@ class Operations:
 
         group: whose work the call is, such as a customer's. Groups take turns.
         priority: "high", "normal" or "low".
-        key: calls with the same key run one at a time, in order.
+        key: calls with the same key run in order, one at a time.
         dedup: further calls with the same id are dropped for ten minutes, and get this call's id.
         replace: take the place of the waiting call with the same dedup instead.
         delay: the seconds, or the timedelta, before the call may begin.
