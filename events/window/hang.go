@@ -2,7 +2,7 @@ package window
 
 import "time"
 
-// A full pool still ends calls. So if none ends for half of the timeout, the calls hang, and healthy events may wait
+// A full pool still ends calls. So if none ends for half of the timeout, or for patience, the calls hang, and healthy events may wait
 // behind them. The window then lends extra places, and takes each back when a call times out after a success.
 const (
 	// mostLent is how many places a window lends. They double about 30 times in a timeout, so a success stops them early.
@@ -37,7 +37,7 @@ func (h *hang) outage(now time.Time, l Load) bool {
 
 // grow lends further places if the limit is reached. usual is how long a call takes.
 func (h *hang) grow(now time.Time, l Load, limit int, usual time.Duration) {
-	wait := min(max(l.Timeout/2, 4*usual), l.Timeout)
+	wait := min(max(min(l.Timeout/2, patience), 4*usual), l.Timeout)
 	if usual == 0 { // the calls may well need half of their timeout
 		wait = 3 * l.Timeout / 4
 	}

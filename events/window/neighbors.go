@@ -34,12 +34,25 @@ func (n *Neighbors) crowd(now time.Time, w *Window) (slowdown float64, wait time
 		own := other.slowdown()
 		if now.Sub(other.progress) > other.recent+maxSpan {
 			delete(n.crowded, other)
-		} else if other != w {
-			slowdown = max(slowdown, own)
+		} else if other != w && other.large {
+			slowdown = max(slowdown, min(own, leap))
 			wait = max(wait, seconds(other.recent.Seconds()*(1-1/own)))
 		}
 	}
 	return slowdown, wait
+}
+
+// anySlowed reports whether another window's calls are slower than without a crowd.
+func (n *Neighbors) anySlowed(w *Window) bool {
+	if n == nil {
+		return false
+	}
+	for other := range n.crowded {
+		if other != w && other.slowdown() > 1 {
+			return true
+		}
+	}
+	return false
 }
 
 // suspect reports whether another window may cause the wait in a round: it is larger, and its calls are slowed and take about as long.

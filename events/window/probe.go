@@ -52,6 +52,15 @@ func (p *probe) begin(r result) {
 	p.due = time.Time{}
 }
 
+// abandon forgets that a probe has helped, and ends a running one. It returns the size before that, or 0.
+func (p *probe) abandon() (size float64) {
+	size = p.before.peak
+	p.before = result{}
+	p.first = false
+	p.helped = false
+	return size
+}
+
 // next takes a round of the running probe, and returns the next size.
 func (p *probe) next(now time.Time, r result, s *search, l Load) float64 {
 	known := s.tolerated
@@ -66,7 +75,7 @@ func (p *probe) next(now time.Time, r result, s *search, l Load) float64 {
 	before := p.before
 	p.before = result{}
 	p.helped = before.excess(l) > steady*r.mean
-	if p.helped && before.others > 1 {
+	if p.helped && before.shared {
 		p.schedule(now, before)
 	}
 	p.vain++

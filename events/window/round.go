@@ -63,8 +63,8 @@ type result struct {
 	mostTimedOut bool
 	// others is the neighbors' slowdown.
 	others float64
-	// suspect means that a neighbor may be keeping the calls waiting.
-	suspect bool
+	// shared means that a neighbor's calls are slowed too, and suspect that one may be keeping these calls waiting.
+	shared, suspect bool
 }
 
 func (r result) high() float64 { return r.mean + r.margin }

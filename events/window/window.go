@@ -73,6 +73,8 @@ type Window struct {
 	latest time.Duration
 	// recent is a moving average of the successes' durations.
 	recent time.Duration
+	// large means that more calls than CPUs ran at the latest success. Fewer cannot be what keeps a neighbor waiting.
+	large bool
 	// progress is when a call last ended or, in an empty window, began.
 	progress time.Time
 	hang     hang
@@ -124,6 +126,12 @@ func (w *Window) places(now time.Time, l Load) int {
 			quiet = 0
 		}
 		return w.ramp(now, l, quiet)
+	}
+	if blocked := l.Running > 0 && quiet > max(6*w.usual(), time.Second); blocked { // long calls hold the places, and no experiment can run
+		if before := w.probe.abandon(); before > 0 {
+			w.search = search{timedOut: w.search.timedOut} // the calls take longer than it has seen
+			w.resize(now, before)
+		}
 	}
 	w.advance(now, l)
 	floor := l.CPUs
@@ -185,6 +193,7 @@ func (w *Window) End(now time.Time, l Load, t Ticket, c Call) {
 	if c.Outcome == Succeeded {
 		w.latest = c.Ran
 		w.recent = (7*cmp.Or(w.recent, c.Ran) + c.Ran) / 8
+		w.large = l.Running > l.CPUs
 		l.Neighbors.note(w)
 	}
 	if w.slowed(l) { // the calls did not hang, so their places are the window's own
@@ -239,6 +248,7 @@ func (w *Window) next(now time.Time, r result, l Load) float64 {
 		return r.peak / 2
 	}
 	r.others, _ = l.Neighbors.crowd(now, w)
+	r.shared = l.Neighbors.anySlowed(w)
 	r.suspect = l.Neighbors.suspect(w, r)
 	if w.probe.running() {
 		return w.probe.next(now, r, &w.search, l)
@@ -258,7 +268,7 @@ func (w *Window) next(now time.Time, r result, l Load) float64 {
 		w.search.unproven = 0
 		return size
 	}
-	if crowded && (w.search.raised || r.others > 1) {
+	if crowded && (w.search.raised || r.shared) {
 		w.probe.schedule(now, r)
 	}
 	if size > r.peak {

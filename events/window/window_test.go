@@ -173,3 +173,47 @@ func TestACallThatHasGivenUpItsPlaceTakesNoOtherWithIt(t *testing.T) {
 		t.Errorf("the limit is %d", got)
 	}
 }
+
+// Some calls take a minute, and others no time. The window may shrink for that, but no experiment may leave CPUs idle for long.
+func TestLongCallsDoNotKeepAWindowBelowTheCPUs(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(50) {
+		r := rand.New(rand.NewPCG(seed, 2))
+		var w window.Window
+		now := time.Unix(1e9, 0)
+		load := window.Load{CPUs: 12, Timeout: 2 * time.Minute}
+		type call struct {
+			ticket window.Ticket
+			ends   time.Time
+			ran    time.Duration
+		}
+		var running []call
+		lastAtFloor := now
+		for step := range 3000 {
+			now = now.Add(10 * ms)
+			running = slices.DeleteFunc(running, func(c call) bool {
+				if c.ends.After(now) {
+					return false
+				}
+				w.End(now, load, c.ticket, window.Call{Outcome: window.Succeeded, Ran: c.ran})
+				load.Running--
+				return true
+			})
+			for load.Running < min(w.Limit(now, load), 40) {
+				ran := 20 * ms * time.Duration(1+load.Running/6) // a pool of six
+				if step > 5 && r.IntN(20) == 0 {
+					ran = time.Minute
+				}
+				running = append(running, call{w.Begin(now, load), now.Add(ran), ran})
+				load.Running++
+			}
+			quick := slices.ContainsFunc(running, func(c call) bool { return c.ran < time.Second })
+			if quick || load.Running >= load.CPUs {
+				lastAtFloor = now
+			}
+			if now.Sub(lastAtFloor) > 10*time.Second {
+				t.Fatalf("seed %d: %d long calls block the queue", seed, load.Running)
+			}
+		}
+	}
+}
