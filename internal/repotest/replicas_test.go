@@ -30,6 +30,7 @@ var formatNumbers = map[string]string{
 	"cluster/state.keyBuffer":       "the size of a buffer",
 	"cluster/state.maxLen":          "the wording of a message",
 	"cluster/state.maxMessage":      "the wording of a message",
+	"events/store.expiresGroup":     "the format of the file",
 	"events/store.entryFormat":      "the format of entries",
 	"events/store.sealSize":         "the format of the file",
 	"events/store.expiresItem":      "the format of the file",

@@ -123,7 +123,7 @@ func TestQueueRetryEndsABackoffThatBlocksAKey(t *testing.T) {
 	o.deployLine("task", `[ "$COVEY_ATTEMPT" -lt 3 ] && s=0.01 || s=3600
 echo '{"errorType": "Down", "errorMessage": "no database", "retryAfterSeconds": '$s'}' >&2; exit 1`)
 	o.do("queue create orders")
-	o.do("trigger create orders task --queue orders")
+	o.do("trigger create orders task --queue orders --set attempts=12") // so that a requested delay counts as one
 	for range 2 {
 		o.do("queue send orders -d 1 --key customer-7")
 	}
