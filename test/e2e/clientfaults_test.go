@@ -267,6 +267,19 @@ func testLogin(t *testing.T, c clientCluster) {
 	}
 }
 
+func testScopes(t *testing.T, c clientCluster) {
+	o := operator{t, c.nodes[0].dir}
+	o.do("queue create other/mail") // which creates the app
+	put, get := op("put", "scopes", 1).on("table", "notes"), op("get", "scopes").on("bucket", "files")
+	for flags, denied := range map[string][]step{"--scope read": {put}, "--scope invoke": {get}, "--scope read --scope invoke --only-app other": {put, get}} {
+		token := strings.TrimSpace(o.do("token create %s", flags))
+		u := sdkUser{t, c.start(t, "typescript", append(c.at(), "COVEY_TOKEN="+token)...)}
+		for _, s := range denied {
+			u.fails(s, "AccessDenied")
+		}
+	}
+}
+
 func testGunicorn(t *testing.T, c clientCluster) {
 	address := loopback.Address(t)
 	// Workers exit and are forked again all the time.
