@@ -279,6 +279,7 @@ func fill(m protoreflect.Message) {
 			fill(m.Mutable(field).Message())
 		default:
 			m.Set(field, protoreflect.ValueOf(map[protoreflect.Kind]any{
+				protoreflect.EnumKind: protoreflect.EnumNumber(1),
 				protoreflect.BoolKind: true, protoreflect.StringKind: string(field.Name()), protoreflect.BytesKind: []byte(field.Name()),
 				protoreflect.Int32Kind: int32(-i), protoreflect.Int64Kind: int64(-i), protoreflect.Uint32Kind: uint32(i + 2), protoreflect.Uint64Kind: uint64(i + 2),
 			}[field.Kind()]))
@@ -293,8 +294,9 @@ func TestEveryFieldOfADeliveryCrossesOrIsWithheld(t *testing.T) {
 	encodeTasks(e, work(t.Context(), want).Tasks)
 	got, err := decodeTasks(e, &Feed{Name: "own"})
 	want.Lease.Queue, want.Lease.Job, want.Lease.Fence, want.Position, want.Message.Blob, want.Message.BlobBytes = "own", false, 0, 0, "", 0
-	want.Lost, want.Crashes = 0, 0 // engines count every delivery
-	want.Message.Barrier = false   // only a built-in queue can honor it
+	want.Lost, want.Crashes = 0, 0                                      // engines count every delivery
+	want.Message.Barrier = false                                        // only a built-in queue can honor it
+	want.Message.Group, want.Message.Priority, want.WaitedMs = "", 0, 0 // only a built-in queue takes turns
 	// A connector must not name blobs or objects, which the node would read and write for it.
 	want.Message.Pieces, want.Message.Sha256, want.Message.Input, want.Message.Output = nil, nil, nil, nil
 	if err != nil || !proto.Equal(got.Tasks[0].Delivery, want) {
