@@ -119,7 +119,7 @@ func (b *Backlog) Cost() Cost {
 
 // Room returns how many further events may begin.
 func (b *Backlog) Room(now time.Time, n Node) int {
-	paused := now.Sub(b.asked)
+	paused := max(now.Sub(b.asked), 0) // callers read the clock before they get the lock; a negative wait would make the limit NaN
 	b.forget(now, n)
 	b.asked = now
 	var idle time.Duration

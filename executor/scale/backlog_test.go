@@ -215,3 +215,15 @@ func TestCompany(t *testing.T) {
 		}
 	}
 }
+
+func TestATimeOutOfOrderDoesNotStopABacklog(t *testing.T) {
+	var b Backlog
+	now := time.Unix(1000, 0)
+	n := Node{CPU: CPU{Share: 2, Busy: 1}, Timeout: time.Minute, Known: Cost{Call: time.Millisecond, CPU: time.Millisecond}}
+	b.Room(now, n)
+	b.Room(now.Add(-time.Millisecond), n)
+	n.CPU.Busy = 0
+	if room := b.Room(now.Add(time.Second), n); room < 2 {
+		t.Errorf("an idle node has room for %d events", room)
+	}
+}
