@@ -8,6 +8,7 @@ package results
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -51,6 +52,9 @@ func Stamp(ctx context.Context, dir string) string {
 		kib/(1<<20), find("/proc/version", `(Linux version [\d.]+)`, runtime.GOOS), runtime.Version())
 }
 
+// ErrNoPlace is wrapped by the error for a part that the page does not show.
+var ErrNoPlace = errors.New("has no place")
+
 // Write replaces one part of the page at path, and changes nothing else.
 func Write(path, part, text, stamp string) error {
 	page, err := os.ReadFile(path)
@@ -58,10 +62,13 @@ func Write(path, part, text, stamp string) error {
 		return err
 	}
 	begin, end := "<!-- results: "+part+" -->\n", "<!-- end -->"
-	before, rest, _ := strings.Cut(string(page), begin)
+	before, rest, found := strings.Cut(string(page), begin)
+	if !found {
+		return fmt.Errorf("%s %w for %s; add the lines %q and %q", path, ErrNoPlace, part, begin, end)
+	}
 	old, after, found := strings.Cut(rest, end)
 	if !found || strings.Contains(old, "<!-- results:") {
-		return fmt.Errorf("%s has no place for %s; add the lines %q and %q", path, part, begin, end)
+		return fmt.Errorf("in %s, the part %s lacks its last line, %q", path, part, end)
 	}
 	text = "\n" + strings.TrimSpace(text) + "\n\n" + stamp + "\n\n"
 	return os.WriteFile(path, []byte(before+begin+text+end+after), 0o644)

@@ -1,13 +1,16 @@
 package main
 
 import (
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 
 	"github.com/covey-dev/covey/internal/results"
 )
 
-// writePart puts a part's results into the document at path, and its chart next to it.
+// writePart puts a part's results into the document at path, and its chart next to it. A part for which
+// the document has no place is only printed.
 func (r *report) writePart(path, part, stamp string) error {
 	rows := r.rows[part]
 	text := tables(rows) + lossList(rows)
@@ -19,7 +22,11 @@ func (r *report) writePart(path, part, stamp string) error {
 		}
 		text = "![A chart of the table below](" + file + ")\n\n" + text
 	}
-	return results.Write(path, part, text, stamp)
+	if err := results.Write(path, part, text, stamp); !errors.Is(err, results.ErrNoPlace) {
+		return err
+	}
+	fmt.Printf("%s has no table for the part %s\n", path, part)
+	return nil
 }
 
 // lossList returns the rows' losses as a Markdown list, or "" if they have none.

@@ -57,6 +57,20 @@ func TestEachPartIsWrittenWhenItEndsUnlessAStepFailed(t *testing.T) {
 	}
 }
 
+func TestAPartWithoutAPlaceLeavesThePageAlone(t *testing.T) {
+	t.Parallel()
+	page := filepath.Join(t.TempDir(), "page.md")
+	const text = "<!-- results: unclosed -->\n"
+	if err := os.WriteFile(page, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	r := &report{}
+	absent, unclosed := r.writePart(page, "absent", ""), r.writePart(page, "unclosed", "")
+	if got, _ := os.ReadFile(page); absent != nil || unclosed == nil || string(got) != text {
+		t.Errorf("got %v, %v and the page %q", absent, unclosed, got)
+	}
+}
+
 func TestLossesNameTheBestHostByItsMedian(t *testing.T) {
 	t.Parallel()
 	c := comparison{
