@@ -154,7 +154,7 @@ func drain(ctx context.Context, on *nodes, trigger wire.TriggerSpec, events int)
 // awaitEmpty waits until a queue is empty or the timeout has passed. It returns the last state of
 // all queues, by name, or by KIND/NAME if Covey manages them.
 func (c *nodes) awaitEmpty(ctx context.Context, queue string, timeout time.Duration) (map[string]wire.QueueStatus, error) {
-	for end := time.Now().Add(timeout); ; pause(ctx, 50*time.Millisecond) {
+	for end := time.Now().Add(timeout); ; pause(ctx, 20*time.Millisecond) {
 		backlog, err := c.client.Backlog(ctx, "default")
 		if err != nil {
 			return nil, err

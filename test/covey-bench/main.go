@@ -39,6 +39,7 @@ type options struct {
 	only            *regexp.Regexp
 	covey, baseline string
 	functions       string
+	profiles        string
 	out, document   string
 }
 
@@ -128,6 +129,10 @@ func run(args []string) (err error) {
 			return serveHTTP(ctx, args[1], http.HandlerFunc(echoBody), config)
 		case "observers":
 			return runObservers(ctx, args[1:])
+		case "drive":
+			return runDriver(ctx, args[1], args[2:])
+		case "jetstream-worker":
+			return runJetStreamWorker(ctx, args[1])
 		}
 	}
 	var o options
@@ -140,15 +145,16 @@ func run(args []string) (err error) {
 	flags.StringVar(&o.parts, "parts", "", "comma-separated parts to run")
 	only := flags.String("only", "", "run only the steps that match this regular expression, such as 'spike hono|paths go-tls'")
 	flags.StringVar(&o.covey, "covey", "bin/covey", "the binary to measure")
-	flags.StringVar(&o.baseline, "baseline", "", "another binary, to compare paths, overhead, cold starts, starts per second and Kafka's rate with")
+	flags.StringVar(&o.baseline, "baseline", "", "another binary, to compare paths, overhead, cold starts, starts per second, Kafka's rate and the peers' rows with")
+	flags.StringVar(&o.profiles, "profiles", "", "instead of comparing the peers' rows, write a CPU profile of each node during each row to this directory")
 	flags.StringVar(&o.functions, "functions", "build/functions", "directory of the built examples and bench-handler")
 	flags.StringVar(&o.out, "out", "build/bench.json", "output file for the results")
 	flags.StringVar(&o.document, "write", "", "document in which to replace the tables and charts")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
-	if o.shrink < 1 || o.document != "" && *only != "" {
-		return errors.New("-shrink must be positive, and -write needs whole parts, without -only")
+	if o.shrink < 1 || o.document != "" && *only+o.profiles != "" {
+		return errors.New("-shrink must be positive, and -write needs whole parts, without -only or -profiles")
 	}
 	if o.only, err = regexp.Compile(*only); err != nil {
 		return err
@@ -188,7 +194,7 @@ type step struct {
 // steps lists all steps. Those on shared nodes come last, so that the others have the machine alone.
 func (b *bench) steps() []step {
 	programs := slices.Concat(b.eachApp("spike", b.spike), b.eachApp("overload", b.overload), b.eachApp("cold", b.cold), b.eachApp("warm", b.warm))
-	return slices.Concat(b.latency(), b.handlers(), b.batchSteps(), paymentSteps(b), linkSteps(b), b.mapSteps(), b.modelSteps(), programs, []step{
+	return slices.Concat(b.latency(), b.handlers(), b.batchSteps(), paymentSteps(b), b.peerSteps(), linkSteps(b), b.mapSteps(), b.modelSteps(), programs, []step{
 		b.paths(),
 		{name: "overhead lambda", nodes: 1, run: b.lambdaCost},
 		{name: "overhead idle", nodes: 3, run: b.idleCost},

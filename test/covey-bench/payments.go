@@ -21,10 +21,11 @@ import (
 
 const (
 	payments = 4000
-	// paymentHosts is the number of nodes, and of asynq's workers.
+	// paymentHosts is the number of nodes, and of River's workers.
 	paymentHosts = 3
 	// pgxPool is the size of pgx's default pool on up to four CPUs. More tasks at once would only wait for it.
-	pgxPool = 4
+	pgxPool      = 4
+	riverProgram = deps + "/river"
 )
 
 // paymentSteps returns a step that takes minutes, and so runs only if -parts or -only names it.
@@ -51,15 +52,15 @@ func (p *partner) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
 	p.paid[r.URL.Path] = true
 }
 
-// comparePayments gives the same backlog to Covey with its defaults, and to asynq with each plausible concurrency.
+// comparePayments gives the same backlog to Covey with its defaults, and to River with each plausible concurrency.
 func comparePayments(ctx context.Context, b *bench) error {
 	s := &server{}
 	defer s.stop()
-	database, err := s.startPostgres(ctx)
+	database, err := s.startPostgres(ctx, "-F")
 	if err != nil {
 		return fmt.Errorf("start PostgreSQL: %w; run scripts/install-test-deps", err)
 	}
-	hosts := []string{"Covey", fmt.Sprintf("asynq, %d each", pgxPool), fmt.Sprintf("asynq, %d each", 2*pgxPool)}
+	hosts := []string{"Covey", fmt.Sprintf("River, %d each", pgxPool), fmt.Sprintf("River, %d each", 2*pgxPool)}
 	seconds := make([][]float64, len(hosts))
 	twice := 0
 	for range b.plan.rounds {
@@ -71,7 +72,7 @@ func comparePayments(ctx context.Context, b *bench) error {
 			if i == 0 {
 				took, err = payOnCovey(ctx, b, env, database+","+web.Listener.Addr().String())
 			} else {
-				took, err = payOnAsynq(ctx, b, env, i*pgxPool)
+				took, err = payOnRiver(ctx, b, env, i*pgxPool)
 			}
 			web.Close()
 			if err == nil && len(p.paid) != b.sized(payments) {
@@ -90,13 +91,13 @@ func comparePayments(ctx context.Context, b *bench) error {
 		medians = append(medians, median(seconds[i]))
 		x.Cells = append(x.Cells, cell{host, figure(medians[i], 1)})
 	}
-	x.Cells = append(x.Cells, cell{"Covey / best asynq", figure(medians[0]/slices.Min(medians[1:]), 2)}, cell{"paid twice", count(twice)})
+	x.Cells = append(x.Cells, cell{"Covey / best River", figure(medians[0]/slices.Min(medians[1:]), 2)}, cell{"paid twice", count(twice)})
 	b.report.add(x)
 	return nil
 }
 
 // startPostgres starts Debian's server as nobody, without passwords, and returns its address.
-func (s *server) startPostgres(ctx context.Context) (string, error) {
+func (s *server) startPostgres(ctx context.Context, flags ...string) (string, error) {
 	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin") // the pattern is valid
 	if len(found) == 0 {
 		return "", errors.New("it is not installed")
@@ -117,31 +118,41 @@ func (s *server) startPostgres(ctx context.Context) (string, error) {
 		return "", err
 	}
 	return s.listen(ctx, func(port int) *exec.Cmd {
-		return command("postgres", "-h", "127.0.0.1", "-p", fmt.Sprint(port), "-k", dir, "-F")
+		return command("postgres", append([]string{"-h", "127.0.0.1", "-p", fmt.Sprint(port), "-k", dir}, flags...)...)
 	})
 }
 
-func payOnAsynq(ctx context.Context, b *bench, env []string, concurrency int) (seconds float64, _ error) {
-	program := deps + "/asynq"
-	if _, err := os.Stat(program); err != nil {
-		return 0, fmt.Errorf("%w; run scripts/install-bench-deps", err)
+// migrateRiver creates River's tables. It waits for PostgreSQL, which listens before it accepts connections.
+func migrateRiver(ctx context.Context, env []string) error {
+	if _, err := os.Stat(riverProgram); err != nil {
+		return fmt.Errorf("%w; run scripts/install-bench-deps peers", err)
+	}
+	return await(ctx, time.Minute, func() error {
+		cmd := exec.CommandContext(ctx, riverProgram, "migrate")
+		cmd.Env = env
+		if out, err := cmd.CombinedOutput(); err != nil {
+			return fmt.Errorf("create River's tables: %w: %s", err, out)
+		}
+		return nil
+	})
+}
+
+func payOnRiver(ctx context.Context, b *bench, env []string, concurrency int) (seconds float64, _ error) {
+	if err := migrateRiver(ctx, env); err != nil {
+		return 0, err
 	}
 	s := &server{}
 	defer s.stop()
-	redis, err := s.listen(ctx, func(port int) *exec.Cmd {
-		return exec.Command("redis-server", "--bind", "127.0.0.1", "--port", fmt.Sprint(port), "--save", "", "--dir", b.dir)
-	})
-	if err != nil {
-		return 0, fmt.Errorf("start Redis: %w; run scripts/install-test-deps", err)
-	}
 	for range paymentHosts {
-		worker := exec.Command(program, "work", redis, fmt.Sprint(concurrency))
+		worker := exec.Command(riverProgram, "work", fmt.Sprint(concurrency))
 		worker.Env = env
 		if err := s.run(worker); err != nil {
 			return 0, err
 		}
 	}
-	run, err := drive(exec.CommandContext(ctx, program, "drive", redis, fmt.Sprint(b.sized(payments))), nil)
+	submitter := exec.CommandContext(ctx, riverProgram, "pay", fmt.Sprint(b.sized(payments)))
+	submitter.Env = env
+	run, err := drive(submitter, nil)
 	return run.last, err
 }
 
