@@ -48,11 +48,7 @@ type app struct {
 	command     string // serves on $PORT
 	// worker marks a Workers module. Covey and workerd load it without the command.
 	worker bool
-	// azure marks a function app, which has no command.
-	azure bool
-	// settings are further lines of its covey.yaml.
-	settings string
-	dir      string // set by assemble
+	dir    string // set by assemble
 }
 
 func apps() []app {
@@ -74,14 +70,12 @@ func (a *app) assemble(ctx context.Context, parent string) (err error) {
 	if err := os.CopyFS(a.dir, os.DirFS("test/covey-bench/testdata/"+a.name)); err != nil {
 		return err
 	}
-	manifest := "name: web\ndomains: [" + appDomain + "]\n" + a.settings
+	manifest := "name: web\ndomains: [" + appDomain + "]\n"
 	script := "cp -a " + deps + "/" + a.name + "/. ." // Python's bytecode is valid only with the files' times
 	if a.worker {
 		manifest += "runtime: nodejs\n"
 		script = "NODE_PATH=" + deps + "/tools/node_modules esbuild index.mjs alone.mjs --bundle --format=esm " +
 			"--platform=node --outdir=. --out-extension:.js=.mjs --allow-overwrite --log-level=error"
-	} else if a.azure {
-		manifest += "noInstall: true\nenv: {AZURE_FUNCTION_KEYS: " + azureKey + "}\n"
 	} else {
 		manifest += "runtime: http\ncommand: " + a.command + "\n"
 	}

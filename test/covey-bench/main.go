@@ -62,7 +62,6 @@ type plan struct {
 	grown        []int // the cluster sizes to grow to
 	grownBacklog int
 	imageBytes   int64
-	advisories   int
 	objects      int // to repair
 	puts         int // to compare with etcd
 	items        int // in the grown store
@@ -74,14 +73,14 @@ func (o options) plan() plan {
 			timeout: 2 * time.Minute, rounds: 1, each: 250 * time.Millisecond, steady: 24 * time.Second, bytes: []int{100}, callers: []int{64},
 			colds: 6, starts: o.sized(40), kills: 1, observers: o.sized(10), idleWindow: 2 * time.Second,
 			events: 100, backlog: o.sized(20_000), kafkaEvents: o.sized(100_000), grown: []int{3}, grownBacklog: o.sized(20_000),
-			imageBytes: 64 << 20, advisories: 20_000, objects: o.sized(5000), puts: o.sized(10_000), items: o.sized(100_000),
+			imageBytes: 64 << 20, objects: o.sized(5000), puts: o.sized(10_000), items: o.sized(100_000),
 		}
 	}
 	return plan{
 		timeout: 6 * time.Minute, rounds: cmp.Or(o.rounds, 3), each: time.Second, steady: 40 * time.Second, bytes: []int{100, 1 << 20}, callers: []int{1, 64},
 		colds: 20, starts: o.sized(64), kills: 3, observers: o.sized(100), idleWindow: 5 * time.Second,
 		events: 500, backlog: o.sized(200_000), kafkaEvents: o.sized(500_000), grown: []int{3, 7}, grownBacklog: o.sized(100_000),
-		imageBytes: 256 << 20, advisories: 250_000, objects: o.sized(10_000), puts: o.sized(30_000), items: o.sized(1_000_000),
+		imageBytes: 256 << 20, objects: o.sized(10_000), puts: o.sized(30_000), items: o.sized(1_000_000),
 	}
 }
 
@@ -145,7 +144,7 @@ func run(args []string) (err error) {
 	flags.StringVar(&o.parts, "parts", "", "comma-separated parts to run")
 	only := flags.String("only", "", "run only the steps that match this regular expression, such as 'spike hono|paths go-tls'")
 	flags.StringVar(&o.covey, "covey", "bin/covey", "the binary to measure")
-	flags.StringVar(&o.baseline, "baseline", "", "another binary, to compare paths, overhead, cold starts, starts per second, Kafka's rate and the peers' rows with")
+	flags.StringVar(&o.baseline, "baseline", "", "another binary, to compare paths, idle nodes, cold starts, starts per second, Kafka's rate and the peers' rows with")
 	flags.StringVar(&o.profiles, "profiles", "", "instead of comparing the peers' rows, write a CPU profile of each node during each row to this directory")
 	flags.StringVar(&o.functions, "functions", "build/functions", "directory of the built examples and bench-handler")
 	flags.StringVar(&o.out, "out", "build/bench.json", "output file for the results")
@@ -196,8 +195,7 @@ func (b *bench) steps() []step {
 	programs := slices.Concat(b.eachApp("spike", b.spike), b.eachApp("overload", b.overload), b.eachApp("cold", b.cold), b.eachApp("warm", b.warm))
 	return slices.Concat(b.latency(), b.handlers(), b.batchSteps(), paymentSteps(b), b.peerSteps(), linkSteps(b), b.mapSteps(), b.modelSteps(), programs, []step{
 		b.paths(),
-		{name: "overhead lambda", nodes: 1, run: b.lambdaCost},
-		{name: "overhead idle", nodes: 3, run: b.idleCost},
+		{name: "idle", nodes: 3, run: b.idleCost},
 		b.atOnce("go", 5000, 6*time.Second),
 		b.atOnce("nodejs", 5000, 6*time.Second),
 		b.atOnce("asyncio", 5000, 6*time.Second),
@@ -209,10 +207,9 @@ func (b *bench) steps() []step {
 		{name: "pressure thumbnail", nodes: 1, run: b.thumbnails},
 	}, b.waitingBacklogs(), []step{
 		{name: "backlog large", nodes: 1, run: b.backlog},
-	}, b.scaling(), b.runtimes(), b.azureSteps(), []step{
+	}, b.scaling(), b.runtimes(), []step{
 		{name: "network", nodes: 1, run: b.outbound},
 		{name: "images", nodes: 1, run: b.images},
-		{name: "scan", nodes: 1, run: b.scan},
 		{name: "growth", nodes: 1, run: b.growth},
 		{name: "repair", nodes: 1, run: b.repair},
 		{name: "ephemeral", nodes: 3, run: b.ephemeral},
@@ -220,7 +217,6 @@ func (b *bench) steps() []step {
 		{name: "store etcd", nodes: noNodes, run: b.compareStores, timeout: 3 * b.plan.timeout},
 		{name: "store grown", nodes: 1, run: b.grownStore, timeout: 3 * b.plan.timeout},
 		{name: "dynamodb", nodes: 3, run: b.dynamoDB, timeout: 3 * b.plan.timeout},
-		{name: "durable", nodes: 3, run: b.durable},
 		{name: "workers hono", nodes: 1, run: b.honoOnWorkerd},
 		{name: "workers d1", nodes: 3, run: b.d1},
 		{name: "starts", run: b.starts},

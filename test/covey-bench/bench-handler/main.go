@@ -13,7 +13,6 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"os"
-	"path"
 	"runtime"
 	"strconv"
 	"sync"
@@ -39,8 +38,6 @@ type order struct {
 	GrowAt, GrowMiB int64
 	// The call waits for MS milliseconds, but not beyond Until, if that is set.
 	MS, Until int64
-	// These are set in the event of a durable execution.
-	DurableExecutionArn, CheckpointToken string
 }
 
 type receipt struct {
@@ -86,9 +83,6 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func (h *handler) handle(ctx context.Context, o order) (receipt, error) {
 	r := receipt{Start: time.Now().UnixMilli(), Node: covey.FromContext(ctx).Node}
-	if o.CheckpointToken != "" {
-		return r, lend(ctx, o)
-	}
 	if o.FailOn != "" && o.FailOn == r.Node {
 		return r, errors.New("this node cannot reach the database")
 	}
@@ -141,17 +135,4 @@ func threadCPU() time.Duration {
 		panic(err) // every supported system has this clock
 	}
 	return time.Duration(now.Nano())
-}
-
-// lend stores the event under its execution's name, so that the benchmark can checkpoint in the
-// function's place. It keeps the invocation open until the table is deleted.
-func lend(ctx context.Context, o order) error {
-	table := covey.Table(covey.FromContext(ctx).Function)
-	name := path.Base(path.Dir(o.DurableExecutionArn))
-	_, err := table.Put(ctx, name, o)
-	for err == nil {
-		time.Sleep(5 * time.Second)
-		_, err = table.Get(ctx, name)
-	}
-	return err
 }
