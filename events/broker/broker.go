@@ -195,6 +195,7 @@ func (b *Broker) Register(r query.Cluster) {
 	r.Require(query.Member, eventspb.Events_Commit_FullMethodName, eventspb.Events_Lease_FullMethodName, eventspb.Events_Renew_FullMethodName,
 		eventspb.Events_Read_FullMethodName, eventspb.Events_Get_FullMethodName, eventspb.Events_Range_FullMethodName, eventspb.Events_EndTurn_FullMethodName,
 		eventspb.Events_Inspect_FullMethodName, eventspb.Events_Browse_FullMethodName, eventspb.Events_Cancel_FullMethodName,
+		eventspb.Events_Survey_FullMethodName, eventspb.Events_ListGroups_FullMethodName,
 		eventspb.Events_CountGroup_FullMethodName, eventspb.Events_Blobs_FullMethodName, eventspb.Events_Referrers_FullMethodName, eventspb.Copies_Copy_FullMethodName)
 }
 

@@ -1770,6 +1770,205 @@ func (x *CancelResponse) GetMessage() *Stored {
 	return nil
 }
 
+type ListGroupsRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	App    string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
+	Prefix string                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	// The page begins after this name, or with backward ends before it.
+	From     string `protobuf:"bytes,3,opt,name=from,proto3" json:"from,omitempty"`
+	Backward bool   `protobuf:"varint,4,opt,name=backward,proto3" json:"backward,omitempty"`
+	Max      int32  `protobuf:"varint,5,opt,name=max,proto3" json:"max,omitempty"`
+	// Selects these groups instead, whether they exist or not.
+	Names         []string `protobuf:"bytes,6,rep,name=names,proto3" json:"names,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListGroupsRequest) Reset() {
+	*x = ListGroupsRequest{}
+	mi := &file_events_eventspb_service_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListGroupsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListGroupsRequest) ProtoMessage() {}
+
+func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_service_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
+func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *ListGroupsRequest) GetApp() string {
+	if x != nil {
+		return x.App
+	}
+	return ""
+}
+
+func (x *ListGroupsRequest) GetPrefix() string {
+	if x != nil {
+		return x.Prefix
+	}
+	return ""
+}
+
+func (x *ListGroupsRequest) GetFrom() string {
+	if x != nil {
+		return x.From
+	}
+	return ""
+}
+
+func (x *ListGroupsRequest) GetBackward() bool {
+	if x != nil {
+		return x.Backward
+	}
+	return false
+}
+
+func (x *ListGroupsRequest) GetMax() int32 {
+	if x != nil {
+		return x.Max
+	}
+	return 0
+}
+
+func (x *ListGroupsRequest) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+type ListGroupsResponse struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Groups []*NamedGroup          `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
+	// Further groups lie in the request's direction.
+	More          bool `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListGroupsResponse) Reset() {
+	*x = ListGroupsResponse{}
+	mi := &file_events_eventspb_service_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListGroupsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListGroupsResponse) ProtoMessage() {}
+
+func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_service_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
+func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *ListGroupsResponse) GetGroups() []*NamedGroup {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+func (x *ListGroupsResponse) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+type NamedGroup struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Id            uint64                 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
+	Info          *GroupInfo             `protobuf:"bytes,3,opt,name=info,proto3" json:"info,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NamedGroup) Reset() {
+	*x = NamedGroup{}
+	mi := &file_events_eventspb_service_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NamedGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NamedGroup) ProtoMessage() {}
+
+func (x *NamedGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_service_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NamedGroup.ProtoReflect.Descriptor instead.
+func (*NamedGroup) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *NamedGroup) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *NamedGroup) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *NamedGroup) GetInfo() *GroupInfo {
+	if x != nil {
+		return x.Info
+	}
+	return nil
+}
+
 type CountGroupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	App   string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
@@ -1782,7 +1981,7 @@ type CountGroupRequest struct {
 
 func (x *CountGroupRequest) Reset() {
 	*x = CountGroupRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[24]
+	mi := &file_events_eventspb_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1794,7 +1993,7 @@ func (x *CountGroupRequest) String() string {
 func (*CountGroupRequest) ProtoMessage() {}
 
 func (x *CountGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[24]
+	mi := &file_events_eventspb_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1807,7 +2006,7 @@ func (x *CountGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountGroupRequest.ProtoReflect.Descriptor instead.
 func (*CountGroupRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{24}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CountGroupRequest) GetApp() string {
@@ -1840,7 +2039,7 @@ type CountGroupResponse struct {
 
 func (x *CountGroupResponse) Reset() {
 	*x = CountGroupResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[25]
+	mi := &file_events_eventspb_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1852,7 +2051,7 @@ func (x *CountGroupResponse) String() string {
 func (*CountGroupResponse) ProtoMessage() {}
 
 func (x *CountGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[25]
+	mi := &file_events_eventspb_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1865,7 +2064,7 @@ func (x *CountGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountGroupResponse.ProtoReflect.Descriptor instead.
 func (*CountGroupResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{25}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CountGroupResponse) GetGroup() *GroupInfo {
@@ -1885,7 +2084,7 @@ type HoldingRequest struct {
 
 func (x *HoldingRequest) Reset() {
 	*x = HoldingRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[26]
+	mi := &file_events_eventspb_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1897,7 +2096,7 @@ func (x *HoldingRequest) String() string {
 func (*HoldingRequest) ProtoMessage() {}
 
 func (x *HoldingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[26]
+	mi := &file_events_eventspb_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1910,7 +2109,7 @@ func (x *HoldingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldingRequest.ProtoReflect.Descriptor instead.
 func (*HoldingRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{26}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *HoldingRequest) GetTerm() uint64 {
@@ -1931,7 +2130,7 @@ type HoldingResponse struct {
 
 func (x *HoldingResponse) Reset() {
 	*x = HoldingResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[27]
+	mi := &file_events_eventspb_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1943,7 +2142,7 @@ func (x *HoldingResponse) String() string {
 func (*HoldingResponse) ProtoMessage() {}
 
 func (x *HoldingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[27]
+	mi := &file_events_eventspb_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1956,7 +2155,7 @@ func (x *HoldingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldingResponse.ProtoReflect.Descriptor instead.
 func (*HoldingResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{27}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *HoldingResponse) GetHeld() []*Held {
@@ -1985,7 +2184,7 @@ type Held struct {
 
 func (x *Held) Reset() {
 	*x = Held{}
-	mi := &file_events_eventspb_service_proto_msgTypes[28]
+	mi := &file_events_eventspb_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1997,7 +2196,7 @@ func (x *Held) String() string {
 func (*Held) ProtoMessage() {}
 
 func (x *Held) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[28]
+	mi := &file_events_eventspb_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2010,7 +2209,7 @@ func (x *Held) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Held.ProtoReflect.Descriptor instead.
 func (*Held) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{28}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Held) GetLease() *Lease {
@@ -2037,7 +2236,7 @@ type BlobsRequest struct {
 
 func (x *BlobsRequest) Reset() {
 	*x = BlobsRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[29]
+	mi := &file_events_eventspb_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2049,7 +2248,7 @@ func (x *BlobsRequest) String() string {
 func (*BlobsRequest) ProtoMessage() {}
 
 func (x *BlobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[29]
+	mi := &file_events_eventspb_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2062,7 +2261,7 @@ func (x *BlobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobsRequest.ProtoReflect.Descriptor instead.
 func (*BlobsRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{29}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *BlobsRequest) GetAfter() string {
@@ -2084,7 +2283,7 @@ type BlobsResponse struct {
 
 func (x *BlobsResponse) Reset() {
 	*x = BlobsResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[30]
+	mi := &file_events_eventspb_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2096,7 +2295,7 @@ func (x *BlobsResponse) String() string {
 func (*BlobsResponse) ProtoMessage() {}
 
 func (x *BlobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[30]
+	mi := &file_events_eventspb_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2109,7 +2308,7 @@ func (x *BlobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobsResponse.ProtoReflect.Descriptor instead.
 func (*BlobsResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{30}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *BlobsResponse) GetDigests() []string {
@@ -2138,7 +2337,7 @@ type ReferrersRequest struct {
 
 func (x *ReferrersRequest) Reset() {
 	*x = ReferrersRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[31]
+	mi := &file_events_eventspb_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2150,7 +2349,7 @@ func (x *ReferrersRequest) String() string {
 func (*ReferrersRequest) ProtoMessage() {}
 
 func (x *ReferrersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[31]
+	mi := &file_events_eventspb_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2163,7 +2362,7 @@ func (x *ReferrersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReferrersRequest.ProtoReflect.Descriptor instead.
 func (*ReferrersRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{31}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ReferrersRequest) GetBlobs() []string {
@@ -2191,7 +2390,7 @@ type ReferrersResponse struct {
 
 func (x *ReferrersResponse) Reset() {
 	*x = ReferrersResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[32]
+	mi := &file_events_eventspb_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2203,7 +2402,7 @@ func (x *ReferrersResponse) String() string {
 func (*ReferrersResponse) ProtoMessage() {}
 
 func (x *ReferrersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[32]
+	mi := &file_events_eventspb_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2216,7 +2415,7 @@ func (x *ReferrersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReferrersResponse.ProtoReflect.Descriptor instead.
 func (*ReferrersResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{32}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ReferrersResponse) GetReferrers() []*Referrer {
@@ -2241,7 +2440,7 @@ type CopyRequest struct {
 
 func (x *CopyRequest) Reset() {
 	*x = CopyRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[33]
+	mi := &file_events_eventspb_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2253,7 +2452,7 @@ func (x *CopyRequest) String() string {
 func (*CopyRequest) ProtoMessage() {}
 
 func (x *CopyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[33]
+	mi := &file_events_eventspb_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2266,7 +2465,7 @@ func (x *CopyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyRequest.ProtoReflect.Descriptor instead.
 func (*CopyRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{33}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{36}
 }
 
 type CopyResponse struct {
@@ -2278,7 +2477,7 @@ type CopyResponse struct {
 
 func (x *CopyResponse) Reset() {
 	*x = CopyResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[34]
+	mi := &file_events_eventspb_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2290,7 +2489,7 @@ func (x *CopyResponse) String() string {
 func (*CopyResponse) ProtoMessage() {}
 
 func (x *CopyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[34]
+	mi := &file_events_eventspb_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2303,7 +2502,7 @@ func (x *CopyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyResponse.ProtoReflect.Descriptor instead.
 func (*CopyResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{34}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CopyResponse) GetData() []byte {
@@ -2317,7 +2516,7 @@ var File_events_eventspb_service_proto protoreflect.FileDescriptor
 
 const file_events_eventspb_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1devents/eventspb/service.proto\x12\x0fcovey.events.v1\x1a\x1bevents/eventspb/model.proto\"9\n" +
+	"\x1devents/eventspb/service.proto\x12\x0fcovey.events.v1\x1a\x1bevents/eventspb/model.proto\x1a\x1cevents/eventspb/survey.proto\"9\n" +
 	"\rCommitRequest\x12(\n" +
 	"\x04txns\x18\x01 \x03(\v2\x14.covey.events.v1.TxnR\x04txns\"F\n" +
 	"\x0eCommitResponse\x124\n" +
@@ -2451,7 +2650,22 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\"C\n" +
 	"\x0eCancelResponse\x121\n" +
-	"\amessage\x18\x01 \x01(\v2\x17.covey.events.v1.StoredR\amessage\"T\n" +
+	"\amessage\x18\x01 \x01(\v2\x17.covey.events.v1.StoredR\amessage\"\x95\x01\n" +
+	"\x11ListGroupsRequest\x12\x10\n" +
+	"\x03app\x18\x01 \x01(\tR\x03app\x12\x16\n" +
+	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x12\n" +
+	"\x04from\x18\x03 \x01(\tR\x04from\x12\x1a\n" +
+	"\bbackward\x18\x04 \x01(\bR\bbackward\x12\x10\n" +
+	"\x03max\x18\x05 \x01(\x05R\x03max\x12\x14\n" +
+	"\x05names\x18\x06 \x03(\tR\x05names\"]\n" +
+	"\x12ListGroupsResponse\x123\n" +
+	"\x06groups\x18\x01 \x03(\v2\x1b.covey.events.v1.NamedGroupR\x06groups\x12\x12\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"`\n" +
+	"\n" +
+	"NamedGroup\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\x04R\x02id\x12.\n" +
+	"\x04info\x18\x03 \x01(\v2\x1a.covey.events.v1.GroupInfoR\x04info\"T\n" +
 	"\x11CountGroupRequest\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x17\n" +
@@ -2486,7 +2700,7 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\x16REFUSAL_CODE_CONDITION\x10\x01\x12\x16\n" +
 	"\x12REFUSAL_CODE_LEASE\x10\x02\x12\x18\n" +
 	"\x14REFUSAL_CODE_INVALID\x10\x03\x12\x18\n" +
-	"\x14REFUSAL_CODE_DELETED\x10\x042\xa5\b\n" +
+	"\x14REFUSAL_CODE_DELETED\x10\x042\xc7\t\n" +
 	"\x06Events\x12I\n" +
 	"\x06Commit\x12\x1e.covey.events.v1.CommitRequest\x1a\x1f.covey.events.v1.CommitResponse\x12F\n" +
 	"\x05Lease\x12\x1d.covey.events.v1.LeaseRequest\x1a\x1e.covey.events.v1.LeaseResponse\x12F\n" +
@@ -2499,7 +2713,10 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\x06Browse\x12\x1e.covey.events.v1.BrowseRequest\x1a\x1f.covey.events.v1.BrowseResponse\x12I\n" +
 	"\x06Cancel\x12\x1e.covey.events.v1.CancelRequest\x1a\x1f.covey.events.v1.CancelResponse\x12U\n" +
 	"\n" +
-	"CountGroup\x12\".covey.events.v1.CountGroupRequest\x1a#.covey.events.v1.CountGroupResponse\x12L\n" +
+	"CountGroup\x12\".covey.events.v1.CountGroupRequest\x1a#.covey.events.v1.CountGroupResponse\x12U\n" +
+	"\n" +
+	"ListGroups\x12\".covey.events.v1.ListGroupsRequest\x1a#.covey.events.v1.ListGroupsResponse\x12I\n" +
+	"\x06Survey\x12\x1e.covey.events.v1.SurveyRequest\x1a\x1f.covey.events.v1.SurveyResponse\x12L\n" +
 	"\aHolding\x12\x1f.covey.events.v1.HoldingRequest\x1a .covey.events.v1.HoldingResponse\x12F\n" +
 	"\x05Blobs\x12\x1d.covey.events.v1.BlobsRequest\x1a\x1e.covey.events.v1.BlobsResponse\x12R\n" +
 	"\tReferrers\x12!.covey.events.v1.ReferrersRequest\x1a\".covey.events.v1.ReferrersResponse2O\n" +
@@ -2519,7 +2736,7 @@ func file_events_eventspb_service_proto_rawDescGZIP() []byte {
 }
 
 var file_events_eventspb_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_events_eventspb_service_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_events_eventspb_service_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_events_eventspb_service_proto_goTypes = []any{
 	(RefusalCode)(0),           // 0: covey.events.v1.RefusalCode
 	(*CommitRequest)(nil),      // 1: covey.events.v1.CommitRequest
@@ -2546,97 +2763,108 @@ var file_events_eventspb_service_proto_goTypes = []any{
 	(*BrowseResponse)(nil),     // 22: covey.events.v1.BrowseResponse
 	(*CancelRequest)(nil),      // 23: covey.events.v1.CancelRequest
 	(*CancelResponse)(nil),     // 24: covey.events.v1.CancelResponse
-	(*CountGroupRequest)(nil),  // 25: covey.events.v1.CountGroupRequest
-	(*CountGroupResponse)(nil), // 26: covey.events.v1.CountGroupResponse
-	(*HoldingRequest)(nil),     // 27: covey.events.v1.HoldingRequest
-	(*HoldingResponse)(nil),    // 28: covey.events.v1.HoldingResponse
-	(*Held)(nil),               // 29: covey.events.v1.Held
-	(*BlobsRequest)(nil),       // 30: covey.events.v1.BlobsRequest
-	(*BlobsResponse)(nil),      // 31: covey.events.v1.BlobsResponse
-	(*ReferrersRequest)(nil),   // 32: covey.events.v1.ReferrersRequest
-	(*ReferrersResponse)(nil),  // 33: covey.events.v1.ReferrersResponse
-	(*CopyRequest)(nil),        // 34: covey.events.v1.CopyRequest
-	(*CopyResponse)(nil),       // 35: covey.events.v1.CopyResponse
-	nil,                        // 36: covey.events.v1.LeaseRequest.HoldEntry
-	nil,                        // 37: covey.events.v1.LeaseRequest.AheadEntry
-	nil,                        // 38: covey.events.v1.InspectResponse.SizesEntry
-	(*Txn)(nil),                // 39: covey.events.v1.Txn
-	(*Outcome)(nil),            // 40: covey.events.v1.Outcome
-	(*Item)(nil),               // 41: covey.events.v1.Item
-	(*Lease)(nil),              // 42: covey.events.v1.Lease
-	(*Batch)(nil),              // 43: covey.events.v1.Batch
-	(*Record)(nil),             // 44: covey.events.v1.Record
-	(*QueueInfo)(nil),          // 45: covey.events.v1.QueueInfo
-	(*StreamInfo)(nil),         // 46: covey.events.v1.StreamInfo
-	(*Stored)(nil),             // 47: covey.events.v1.Stored
-	(*GroupInfo)(nil),          // 48: covey.events.v1.GroupInfo
-	(*Referrer)(nil),           // 49: covey.events.v1.Referrer
+	(*ListGroupsRequest)(nil),  // 25: covey.events.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil), // 26: covey.events.v1.ListGroupsResponse
+	(*NamedGroup)(nil),         // 27: covey.events.v1.NamedGroup
+	(*CountGroupRequest)(nil),  // 28: covey.events.v1.CountGroupRequest
+	(*CountGroupResponse)(nil), // 29: covey.events.v1.CountGroupResponse
+	(*HoldingRequest)(nil),     // 30: covey.events.v1.HoldingRequest
+	(*HoldingResponse)(nil),    // 31: covey.events.v1.HoldingResponse
+	(*Held)(nil),               // 32: covey.events.v1.Held
+	(*BlobsRequest)(nil),       // 33: covey.events.v1.BlobsRequest
+	(*BlobsResponse)(nil),      // 34: covey.events.v1.BlobsResponse
+	(*ReferrersRequest)(nil),   // 35: covey.events.v1.ReferrersRequest
+	(*ReferrersResponse)(nil),  // 36: covey.events.v1.ReferrersResponse
+	(*CopyRequest)(nil),        // 37: covey.events.v1.CopyRequest
+	(*CopyResponse)(nil),       // 38: covey.events.v1.CopyResponse
+	nil,                        // 39: covey.events.v1.LeaseRequest.HoldEntry
+	nil,                        // 40: covey.events.v1.LeaseRequest.AheadEntry
+	nil,                        // 41: covey.events.v1.InspectResponse.SizesEntry
+	(*Txn)(nil),                // 42: covey.events.v1.Txn
+	(*Outcome)(nil),            // 43: covey.events.v1.Outcome
+	(*Item)(nil),               // 44: covey.events.v1.Item
+	(*Lease)(nil),              // 45: covey.events.v1.Lease
+	(*Batch)(nil),              // 46: covey.events.v1.Batch
+	(*Record)(nil),             // 47: covey.events.v1.Record
+	(*QueueInfo)(nil),          // 48: covey.events.v1.QueueInfo
+	(*StreamInfo)(nil),         // 49: covey.events.v1.StreamInfo
+	(*Stored)(nil),             // 50: covey.events.v1.Stored
+	(*GroupInfo)(nil),          // 51: covey.events.v1.GroupInfo
+	(*Referrer)(nil),           // 52: covey.events.v1.Referrer
+	(*SurveyRequest)(nil),      // 53: covey.events.v1.SurveyRequest
+	(*SurveyResponse)(nil),     // 54: covey.events.v1.SurveyResponse
 }
 var file_events_eventspb_service_proto_depIdxs = []int32{
-	39, // 0: covey.events.v1.CommitRequest.txns:type_name -> covey.events.v1.Txn
+	42, // 0: covey.events.v1.CommitRequest.txns:type_name -> covey.events.v1.Txn
 	3,  // 1: covey.events.v1.CommitResponse.results:type_name -> covey.events.v1.TxnResult
-	40, // 2: covey.events.v1.TxnResult.outcome:type_name -> covey.events.v1.Outcome
+	43, // 2: covey.events.v1.TxnResult.outcome:type_name -> covey.events.v1.Outcome
 	4,  // 3: covey.events.v1.TxnResult.refusal:type_name -> covey.events.v1.Refusal
 	0,  // 4: covey.events.v1.Refusal.code:type_name -> covey.events.v1.RefusalCode
-	41, // 5: covey.events.v1.Refusal.item:type_name -> covey.events.v1.Item
-	36, // 6: covey.events.v1.LeaseRequest.hold:type_name -> covey.events.v1.LeaseRequest.HoldEntry
-	37, // 7: covey.events.v1.LeaseRequest.ahead:type_name -> covey.events.v1.LeaseRequest.AheadEntry
-	42, // 8: covey.events.v1.LeaseRequest.offers:type_name -> covey.events.v1.Lease
-	43, // 9: covey.events.v1.LeaseResponse.batches:type_name -> covey.events.v1.Batch
-	42, // 10: covey.events.v1.RenewRequest.leases:type_name -> covey.events.v1.Lease
-	42, // 11: covey.events.v1.RenewRequest.vacated:type_name -> covey.events.v1.Lease
-	42, // 12: covey.events.v1.RenewResponse.lost:type_name -> covey.events.v1.Lease
-	42, // 13: covey.events.v1.RenewResponse.cancelled:type_name -> covey.events.v1.Lease
-	44, // 14: covey.events.v1.ReadResponse.records:type_name -> covey.events.v1.Record
+	44, // 5: covey.events.v1.Refusal.item:type_name -> covey.events.v1.Item
+	39, // 6: covey.events.v1.LeaseRequest.hold:type_name -> covey.events.v1.LeaseRequest.HoldEntry
+	40, // 7: covey.events.v1.LeaseRequest.ahead:type_name -> covey.events.v1.LeaseRequest.AheadEntry
+	45, // 8: covey.events.v1.LeaseRequest.offers:type_name -> covey.events.v1.Lease
+	46, // 9: covey.events.v1.LeaseResponse.batches:type_name -> covey.events.v1.Batch
+	45, // 10: covey.events.v1.RenewRequest.leases:type_name -> covey.events.v1.Lease
+	45, // 11: covey.events.v1.RenewRequest.vacated:type_name -> covey.events.v1.Lease
+	45, // 12: covey.events.v1.RenewResponse.lost:type_name -> covey.events.v1.Lease
+	45, // 13: covey.events.v1.RenewResponse.cancelled:type_name -> covey.events.v1.Lease
+	47, // 14: covey.events.v1.ReadResponse.records:type_name -> covey.events.v1.Record
 	14, // 15: covey.events.v1.GetRequest.names:type_name -> covey.events.v1.ItemName
-	41, // 16: covey.events.v1.GetResponse.item:type_name -> covey.events.v1.Item
-	41, // 17: covey.events.v1.GetResponse.items:type_name -> covey.events.v1.Item
-	41, // 18: covey.events.v1.RangeResponse.items:type_name -> covey.events.v1.Item
+	44, // 16: covey.events.v1.GetResponse.item:type_name -> covey.events.v1.Item
+	44, // 17: covey.events.v1.GetResponse.items:type_name -> covey.events.v1.Item
+	44, // 18: covey.events.v1.RangeResponse.items:type_name -> covey.events.v1.Item
 	19, // 19: covey.events.v1.InspectRequest.upcoming:type_name -> covey.events.v1.Upcoming
-	45, // 20: covey.events.v1.InspectResponse.queues:type_name -> covey.events.v1.QueueInfo
-	46, // 21: covey.events.v1.InspectResponse.streams:type_name -> covey.events.v1.StreamInfo
-	38, // 22: covey.events.v1.InspectResponse.sizes:type_name -> covey.events.v1.InspectResponse.SizesEntry
-	47, // 23: covey.events.v1.BrowseResponse.messages:type_name -> covey.events.v1.Stored
-	47, // 24: covey.events.v1.CancelResponse.message:type_name -> covey.events.v1.Stored
-	48, // 25: covey.events.v1.CountGroupResponse.group:type_name -> covey.events.v1.GroupInfo
-	29, // 26: covey.events.v1.HoldingResponse.held:type_name -> covey.events.v1.Held
-	42, // 27: covey.events.v1.Held.lease:type_name -> covey.events.v1.Lease
-	49, // 28: covey.events.v1.ReferrersResponse.referrers:type_name -> covey.events.v1.Referrer
-	1,  // 29: covey.events.v1.Events.Commit:input_type -> covey.events.v1.CommitRequest
-	5,  // 30: covey.events.v1.Events.Lease:input_type -> covey.events.v1.LeaseRequest
-	7,  // 31: covey.events.v1.Events.Renew:input_type -> covey.events.v1.RenewRequest
-	9,  // 32: covey.events.v1.Events.Read:input_type -> covey.events.v1.ReadRequest
-	11, // 33: covey.events.v1.Events.Get:input_type -> covey.events.v1.GetRequest
-	12, // 34: covey.events.v1.Events.EndTurn:input_type -> covey.events.v1.EndTurnRequest
-	16, // 35: covey.events.v1.Events.Range:input_type -> covey.events.v1.RangeRequest
-	18, // 36: covey.events.v1.Events.Inspect:input_type -> covey.events.v1.InspectRequest
-	21, // 37: covey.events.v1.Events.Browse:input_type -> covey.events.v1.BrowseRequest
-	23, // 38: covey.events.v1.Events.Cancel:input_type -> covey.events.v1.CancelRequest
-	25, // 39: covey.events.v1.Events.CountGroup:input_type -> covey.events.v1.CountGroupRequest
-	27, // 40: covey.events.v1.Events.Holding:input_type -> covey.events.v1.HoldingRequest
-	30, // 41: covey.events.v1.Events.Blobs:input_type -> covey.events.v1.BlobsRequest
-	32, // 42: covey.events.v1.Events.Referrers:input_type -> covey.events.v1.ReferrersRequest
-	34, // 43: covey.events.v1.Copies.Copy:input_type -> covey.events.v1.CopyRequest
-	2,  // 44: covey.events.v1.Events.Commit:output_type -> covey.events.v1.CommitResponse
-	6,  // 45: covey.events.v1.Events.Lease:output_type -> covey.events.v1.LeaseResponse
-	8,  // 46: covey.events.v1.Events.Renew:output_type -> covey.events.v1.RenewResponse
-	10, // 47: covey.events.v1.Events.Read:output_type -> covey.events.v1.ReadResponse
-	15, // 48: covey.events.v1.Events.Get:output_type -> covey.events.v1.GetResponse
-	13, // 49: covey.events.v1.Events.EndTurn:output_type -> covey.events.v1.EndTurnResponse
-	17, // 50: covey.events.v1.Events.Range:output_type -> covey.events.v1.RangeResponse
-	20, // 51: covey.events.v1.Events.Inspect:output_type -> covey.events.v1.InspectResponse
-	22, // 52: covey.events.v1.Events.Browse:output_type -> covey.events.v1.BrowseResponse
-	24, // 53: covey.events.v1.Events.Cancel:output_type -> covey.events.v1.CancelResponse
-	26, // 54: covey.events.v1.Events.CountGroup:output_type -> covey.events.v1.CountGroupResponse
-	28, // 55: covey.events.v1.Events.Holding:output_type -> covey.events.v1.HoldingResponse
-	31, // 56: covey.events.v1.Events.Blobs:output_type -> covey.events.v1.BlobsResponse
-	33, // 57: covey.events.v1.Events.Referrers:output_type -> covey.events.v1.ReferrersResponse
-	35, // 58: covey.events.v1.Copies.Copy:output_type -> covey.events.v1.CopyResponse
-	44, // [44:59] is the sub-list for method output_type
-	29, // [29:44] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	48, // 20: covey.events.v1.InspectResponse.queues:type_name -> covey.events.v1.QueueInfo
+	49, // 21: covey.events.v1.InspectResponse.streams:type_name -> covey.events.v1.StreamInfo
+	41, // 22: covey.events.v1.InspectResponse.sizes:type_name -> covey.events.v1.InspectResponse.SizesEntry
+	50, // 23: covey.events.v1.BrowseResponse.messages:type_name -> covey.events.v1.Stored
+	50, // 24: covey.events.v1.CancelResponse.message:type_name -> covey.events.v1.Stored
+	27, // 25: covey.events.v1.ListGroupsResponse.groups:type_name -> covey.events.v1.NamedGroup
+	51, // 26: covey.events.v1.NamedGroup.info:type_name -> covey.events.v1.GroupInfo
+	51, // 27: covey.events.v1.CountGroupResponse.group:type_name -> covey.events.v1.GroupInfo
+	32, // 28: covey.events.v1.HoldingResponse.held:type_name -> covey.events.v1.Held
+	45, // 29: covey.events.v1.Held.lease:type_name -> covey.events.v1.Lease
+	52, // 30: covey.events.v1.ReferrersResponse.referrers:type_name -> covey.events.v1.Referrer
+	1,  // 31: covey.events.v1.Events.Commit:input_type -> covey.events.v1.CommitRequest
+	5,  // 32: covey.events.v1.Events.Lease:input_type -> covey.events.v1.LeaseRequest
+	7,  // 33: covey.events.v1.Events.Renew:input_type -> covey.events.v1.RenewRequest
+	9,  // 34: covey.events.v1.Events.Read:input_type -> covey.events.v1.ReadRequest
+	11, // 35: covey.events.v1.Events.Get:input_type -> covey.events.v1.GetRequest
+	12, // 36: covey.events.v1.Events.EndTurn:input_type -> covey.events.v1.EndTurnRequest
+	16, // 37: covey.events.v1.Events.Range:input_type -> covey.events.v1.RangeRequest
+	18, // 38: covey.events.v1.Events.Inspect:input_type -> covey.events.v1.InspectRequest
+	21, // 39: covey.events.v1.Events.Browse:input_type -> covey.events.v1.BrowseRequest
+	23, // 40: covey.events.v1.Events.Cancel:input_type -> covey.events.v1.CancelRequest
+	28, // 41: covey.events.v1.Events.CountGroup:input_type -> covey.events.v1.CountGroupRequest
+	25, // 42: covey.events.v1.Events.ListGroups:input_type -> covey.events.v1.ListGroupsRequest
+	53, // 43: covey.events.v1.Events.Survey:input_type -> covey.events.v1.SurveyRequest
+	30, // 44: covey.events.v1.Events.Holding:input_type -> covey.events.v1.HoldingRequest
+	33, // 45: covey.events.v1.Events.Blobs:input_type -> covey.events.v1.BlobsRequest
+	35, // 46: covey.events.v1.Events.Referrers:input_type -> covey.events.v1.ReferrersRequest
+	37, // 47: covey.events.v1.Copies.Copy:input_type -> covey.events.v1.CopyRequest
+	2,  // 48: covey.events.v1.Events.Commit:output_type -> covey.events.v1.CommitResponse
+	6,  // 49: covey.events.v1.Events.Lease:output_type -> covey.events.v1.LeaseResponse
+	8,  // 50: covey.events.v1.Events.Renew:output_type -> covey.events.v1.RenewResponse
+	10, // 51: covey.events.v1.Events.Read:output_type -> covey.events.v1.ReadResponse
+	15, // 52: covey.events.v1.Events.Get:output_type -> covey.events.v1.GetResponse
+	13, // 53: covey.events.v1.Events.EndTurn:output_type -> covey.events.v1.EndTurnResponse
+	17, // 54: covey.events.v1.Events.Range:output_type -> covey.events.v1.RangeResponse
+	20, // 55: covey.events.v1.Events.Inspect:output_type -> covey.events.v1.InspectResponse
+	22, // 56: covey.events.v1.Events.Browse:output_type -> covey.events.v1.BrowseResponse
+	24, // 57: covey.events.v1.Events.Cancel:output_type -> covey.events.v1.CancelResponse
+	29, // 58: covey.events.v1.Events.CountGroup:output_type -> covey.events.v1.CountGroupResponse
+	26, // 59: covey.events.v1.Events.ListGroups:output_type -> covey.events.v1.ListGroupsResponse
+	54, // 60: covey.events.v1.Events.Survey:output_type -> covey.events.v1.SurveyResponse
+	31, // 61: covey.events.v1.Events.Holding:output_type -> covey.events.v1.HoldingResponse
+	34, // 62: covey.events.v1.Events.Blobs:output_type -> covey.events.v1.BlobsResponse
+	36, // 63: covey.events.v1.Events.Referrers:output_type -> covey.events.v1.ReferrersResponse
+	38, // 64: covey.events.v1.Copies.Copy:output_type -> covey.events.v1.CopyResponse
+	48, // [48:65] is the sub-list for method output_type
+	31, // [31:48] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_events_eventspb_service_proto_init() }
@@ -2645,6 +2873,7 @@ func file_events_eventspb_service_proto_init() {
 		return
 	}
 	file_events_eventspb_model_proto_init()
+	file_events_eventspb_survey_proto_init()
 	file_events_eventspb_service_proto_msgTypes[2].OneofWrappers = []any{
 		(*TxnResult_Outcome)(nil),
 		(*TxnResult_Refusal)(nil),
@@ -2655,7 +2884,7 @@ func file_events_eventspb_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_events_eventspb_service_proto_rawDesc), len(file_events_eventspb_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   38,
+			NumMessages:   41,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

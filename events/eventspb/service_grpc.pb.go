@@ -33,6 +33,8 @@ const (
 	Events_Browse_FullMethodName     = "/covey.events.v1.Events/Browse"
 	Events_Cancel_FullMethodName     = "/covey.events.v1.Events/Cancel"
 	Events_CountGroup_FullMethodName = "/covey.events.v1.Events/CountGroup"
+	Events_ListGroups_FullMethodName = "/covey.events.v1.Events/ListGroups"
+	Events_Survey_FullMethodName     = "/covey.events.v1.Events/Survey"
 	Events_Holding_FullMethodName    = "/covey.events.v1.Events/Holding"
 	Events_Blobs_FullMethodName      = "/covey.events.v1.Events/Blobs"
 	Events_Referrers_FullMethodName  = "/covey.events.v1.Events/Referrers"
@@ -62,6 +64,10 @@ type EventsClient interface {
 	Cancel(ctx context.Context, in *CancelRequest, opts ...grpc.CallOption) (*CancelResponse, error)
 	// CountGroup counts the messages of a group.
 	CountGroup(ctx context.Context, in *CountGroupRequest, opts ...grpc.CallOption) (*CountGroupResponse, error)
+	// ListGroups counts the messages of several groups, in the order of their names.
+	ListGroups(ctx context.Context, in *ListGroupsRequest, opts ...grpc.CallOption) (*ListGroupsResponse, error)
+	// Survey counts messages and results by stage and cause, and lists those of one stage.
+	Survey(ctx context.Context, in *SurveyRequest, opts ...grpc.CallOption) (*SurveyResponse, error)
 	// Holding returns the leases that a node holds. A new leader calls it on every node,
 	// including non-members. From then on the node rejects deliveries from earlier
 	// leaders.
@@ -190,6 +196,26 @@ func (c *eventsClient) CountGroup(ctx context.Context, in *CountGroupRequest, op
 	return out, nil
 }
 
+func (c *eventsClient) ListGroups(ctx context.Context, in *ListGroupsRequest, opts ...grpc.CallOption) (*ListGroupsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListGroupsResponse)
+	err := c.cc.Invoke(ctx, Events_ListGroups_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *eventsClient) Survey(ctx context.Context, in *SurveyRequest, opts ...grpc.CallOption) (*SurveyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SurveyResponse)
+	err := c.cc.Invoke(ctx, Events_Survey_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *eventsClient) Holding(ctx context.Context, in *HoldingRequest, opts ...grpc.CallOption) (*HoldingResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(HoldingResponse)
@@ -244,6 +270,10 @@ type EventsServer interface {
 	Cancel(context.Context, *CancelRequest) (*CancelResponse, error)
 	// CountGroup counts the messages of a group.
 	CountGroup(context.Context, *CountGroupRequest) (*CountGroupResponse, error)
+	// ListGroups counts the messages of several groups, in the order of their names.
+	ListGroups(context.Context, *ListGroupsRequest) (*ListGroupsResponse, error)
+	// Survey counts messages and results by stage and cause, and lists those of one stage.
+	Survey(context.Context, *SurveyRequest) (*SurveyResponse, error)
 	// Holding returns the leases that a node holds. A new leader calls it on every node,
 	// including non-members. From then on the node rejects deliveries from earlier
 	// leaders.
@@ -294,6 +324,12 @@ func (UnimplementedEventsServer) Cancel(context.Context, *CancelRequest) (*Cance
 }
 func (UnimplementedEventsServer) CountGroup(context.Context, *CountGroupRequest) (*CountGroupResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CountGroup not implemented")
+}
+func (UnimplementedEventsServer) ListGroups(context.Context, *ListGroupsRequest) (*ListGroupsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListGroups not implemented")
+}
+func (UnimplementedEventsServer) Survey(context.Context, *SurveyRequest) (*SurveyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Survey not implemented")
 }
 func (UnimplementedEventsServer) Holding(context.Context, *HoldingRequest) (*HoldingResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Holding not implemented")
@@ -523,6 +559,42 @@ func _Events_CountGroup_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Events_ListGroups_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListGroupsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(EventsServer).ListGroups(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Events_ListGroups_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(EventsServer).ListGroups(ctx, req.(*ListGroupsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Events_Survey_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SurveyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(EventsServer).Survey(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Events_Survey_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(EventsServer).Survey(ctx, req.(*SurveyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Events_Holding_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(HoldingRequest)
 	if err := dec(in); err != nil {
@@ -627,6 +699,14 @@ var Events_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CountGroup",
 			Handler:    _Events_CountGroup_Handler,
+		},
+		{
+			MethodName: "ListGroups",
+			Handler:    _Events_ListGroups_Handler,
+		},
+		{
+			MethodName: "Survey",
+			Handler:    _Events_Survey_Handler,
 		},
 		{
 			MethodName: "Holding",

@@ -136,6 +136,7 @@ func (w *writeTxn) discardMessage(list *storepb.MessageList, seq uint64, h *stor
 	}
 	w.removeMessage(list, seq, h)
 	w.releasePayload(h)
+	w.touched = append(w.touched, touch{ids, []byte(h.GetId())})
 	w.countEnding(h.GetGroup(), ending)
 }
 
@@ -197,28 +198,66 @@ func (st *Store) Group(app, name string) (id uint64, info *eventspb.GroupInfo, e
 	info = &eventspb.GroupInfo{}
 	err = st.read(func(v *view) {
 		id = v.groupID(events.Name(events.KindResult, app, ""), name)
-		g := &storepb.Group{}
-		v.read(groups, number(nil, id), g)
-		info.Succeeded, info.Failed, info.Cancelled = g.GetSucceeded(), g.GetFailed(), g.GetCancelled()
-		for _, share := range g.GetShares() {
-			owner := &storepb.Owner{}
-			exists := v.read(owners, number(nil, share.GetList()), owner)
-			switch {
-			case share.GetDead():
-				info.Failed += share.GetCount()
-			case exists:
-				info.Waiting += share.GetCount()
-			default: // the list was purged or dropped, and its sweep will count the same
-				info.Cancelled += share.GetCount()
-			}
-			if exists {
-				info.Queues = append(info.Queues, owner.GetQueue())
-			}
-		}
+		info = v.groupInfo(id)
 	})
+	return id, info, err
+}
+
+func (v *view) groupInfo(id uint64) *eventspb.GroupInfo {
+	g := &storepb.Group{}
+	v.read(groups, number(nil, id), g)
+	info := &eventspb.GroupInfo{Succeeded: g.GetSucceeded(), Failed: g.GetFailed(), Cancelled: g.GetCancelled()}
+	for _, share := range g.GetShares() {
+		owner := &storepb.Owner{}
+		exists := v.read(owners, number(nil, share.GetList()), owner)
+		switch {
+		case share.GetDead():
+			info.Failed += share.GetCount()
+		case exists:
+			info.Waiting += share.GetCount()
+		default: // the list was purged or dropped, and its sweep will count the same
+			info.Cancelled += share.GetCount()
+		}
+		if exists {
+			info.Queues = append(info.Queues, owner.GetQueue())
+		}
+	}
 	slices.Sort(info.Queues)
 	info.Queues = slices.Compact(info.Queues)
-	return id, info, err
+	return info
+}
+
+// Groups is [Store.Group] for a page of an app's groups.
+func (st *Store) Groups(req *eventspb.ListGroupsRequest) (*eventspb.ListGroupsResponse, error) {
+	res := &eventspb.ListGroupsResponse{}
+	err := st.read(func(v *view) {
+		results := events.Name(events.KindResult, req.GetApp(), "")
+		add := func(name string, id uint64) {
+			res.Groups = append(res.Groups, &eventspb.NamedGroup{Name: name, Id: id, Info: v.groupInfo(id)})
+		}
+		if names := req.GetNames(); len(names) > 0 {
+			for _, name := range names[:min(len(names), pageEntries)] {
+				add(name, v.groupID(results, name))
+			}
+			return
+		}
+		scope, page := v.keyspace(results).GetId(), newPage(req.GetMax())
+		visit := func(key, value []byte) bool {
+			if res.More = !page.add(0); !res.More {
+				id, _ := cutNumber(value)
+				add(string(key[8:]), id)
+			}
+			return !res.More
+		}
+		prefix := scopedKey(scope, req.GetPrefix())
+		if !req.GetBackward() {
+			v.each(groupNames, prefix, append(scopedKey(scope, req.GetFrom()), 0), visit)
+			return
+		}
+		v.eachBefore(groupNames, prefix, scopedKey(scope, min(req.GetFrom(), req.GetPrefix()+afterAll)), visit)
+		slices.Reverse(res.Groups)
+	})
+	return res, err
 }
 
 // LastID returns a number that the IDs of all later groups exceed.

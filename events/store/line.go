@@ -162,24 +162,28 @@ func (st *Store) FindLine(queue string, seq uint64) (line Line, ok bool, err err
 // groupAfter yields up to max messages that a group has in a list after a sequence number, in order.
 func (v *view) groupAfter(queue string, list *storepb.MessageList, group, after uint64, max int) iter.Seq[*eventspb.Stored] {
 	return func(yield func(*eventspb.Stored) bool) {
-		if group == 0 {
-			return
-		}
-		var seqs []uint64
-		for _, priority := range events.Priorities {
-			end := len(seqs) + max
-			for seq := range v.indexed(list.GetId(), Line{group, priority}, after) {
-				if len(seqs) == end {
-					break
-				}
-				seqs = append(seqs, seq)
-			}
-		}
-		slices.Sort(seqs)
-		for _, seq := range seqs[:min(len(seqs), max)] {
+		for _, seq := range v.groupSeqs(list.GetId(), group, after, max) {
 			if !yield(v.stored(queue, seq, v.get(messages, seqKey(list.GetId(), seq)))) {
 				return
 			}
 		}
 	}
+}
+
+// groupSeqs returns the sequence numbers for groupAfter.
+func (v *view) groupSeqs(list, group, after uint64, max int) (seqs []uint64) {
+	if group == 0 {
+		return nil
+	}
+	for _, priority := range events.Priorities {
+		end := len(seqs) + max
+		for seq := range v.indexed(list, Line{group, priority}, after) {
+			if len(seqs) == end {
+				break
+			}
+			seqs = append(seqs, seq)
+		}
+	}
+	slices.Sort(seqs)
+	return seqs[:min(len(seqs), max)]
 }

@@ -271,4 +271,7 @@ func (w *writeTxn) dropQueue(name string) {
 func (w *writeTxn) discardList(s *storepb.MessageList) {
 	w.remove(owners, number(nil, s.GetId()))
 	w.discard(s.GetId(), storepb.Garbage_KIND_LIST)
+	if s.GetCount() > 0 {
+		w.touched = append(w.touched, touch{bucket: owners})
+	}
 }

@@ -43,6 +43,8 @@ func (st *Store) publish() {
 	st.due.applyLocked(st.pending.dueChanges)
 	st.due.mu.Unlock()
 	st.pending.dueChanges = nil
+	st.zones.note(st.pending.touched)
+	st.pending.touched = st.pending.touched[:0]
 	st.applied.Store(st.pending.state.GetApplied())
 }
 

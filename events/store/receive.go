@@ -87,6 +87,7 @@ func (st *Store) Install(index uint64) error {
 	clear(st.hashes[:])
 	st.applied.Store(index)
 	defer st.due.reset()
+	defer st.zones.reset()
 	if err := errors.Join(st.guard(st.redo), old.closeWhenUnused()); err != nil {
 		return fmt.Errorf("close previous event store: %w", err)
 	}

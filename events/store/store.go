@@ -45,7 +45,8 @@ type Store struct {
 	visibleMu sync.Mutex
 	visible   version // guarded by visibleMu
 
-	due dueCounts
+	due   dueCounts
+	zones zoneMaps
 
 	mu       sync.Mutex // guards the fields below
 	halted   error
@@ -168,6 +169,7 @@ func (st *Store) redo() error {
 	}
 	st.used.Store(st.file.used(st.pending.tx))
 	st.pending.dueChanges = nil // these entries have been published before
+	st.pending.touched = nil
 	st.publish()
 	return nil
 }

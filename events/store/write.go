@@ -45,6 +45,8 @@ type writeTxn struct {
 	envelopes []*storepb.Envelope
 	// dueChanges holds the changes of the due index since the last publish.
 	dueChanges []dueChange
+	// touched holds what the zone maps must learn at the next publish.
+	touched []touch
 }
 
 // descriptorKey identifies a descriptor by bucket and name.
@@ -131,9 +133,17 @@ func (w *writeTxn) put(b bucket, key, value []byte) {
 		w.sum += seal
 	}
 	stored := number(append(make([]byte, 0, len(value)+sealSize), value...), seal)
-	w.changes.ReplaceOrInsert(change{bucket: b, key: bytes.Clone(key), value: stored[:len(value):len(value)]})
+	w.keep(change{bucket: b, key: bytes.Clone(key), value: stored[:len(value):len(value)]})
 	if err := w.boltCursor(b).Bucket().Put(key, stored); err != nil {
 		w.fail(fmt.Errorf("write to %s: %w", bucketNames[b], err))
+	}
+}
+
+// keep holds a change for the reads that follow the next publish.
+func (w *writeTxn) keep(c change) {
+	w.changes.ReplaceOrInsert(c)
+	if c.bucket == messages || c.bucket == items {
+		w.touched = append(w.touched, touch{c.bucket, c.key})
 	}
 }
 
@@ -142,7 +152,7 @@ func (w *writeTxn) remove(b bucket, key []byte) {
 	if !w.subtract(b, key) {
 		return
 	}
-	w.changes.ReplaceOrInsert(change{bucket: b, key: bytes.Clone(key)})
+	w.keep(change{bucket: b, key: bytes.Clone(key)})
 	if err := w.boltCursor(b).Delete(); err != nil {
 		w.fail(fmt.Errorf("delete from %s: %w", bucketNames[b], err))
 	}

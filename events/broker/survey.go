@@ -1,0 +1,122 @@
+package broker
+
+import (
+	"context"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/errdefs"
+)
+
+// Survey counts messages and results by stage and cause, and lists a page of them.
+func (c *Client) Survey(ctx context.Context, req *eventspb.SurveyRequest) (*eventspb.SurveyResponse, error) {
+	res, err := ask(ctx, c, "survey the calls", eventspb.EventsClient.Survey, req)
+	return res, explainOldLeader(err)
+}
+
+// ListGroups counts the messages of a page of groups.
+func (c *Client) ListGroups(ctx context.Context, req *eventspb.ListGroupsRequest) (*eventspb.ListGroupsResponse, error) {
+	res, err := ask(ctx, c, "list the groups", eventspb.EventsClient.ListGroups, req)
+	return res, explainOldLeader(err)
+}
+
+func explainOldLeader(err error) error {
+	if status.Code(err) == codes.Unimplemented {
+		return errdefs.New(errdefs.ErrConflict, "the events leader runs an older build of Covey; finish the upgrade first")
+	}
+	return err
+}
+
+// Survey implements eventspb.EventsServer.
+func (s *server) Survey(ctx context.Context, req *eventspb.SurveyRequest) (*eventspb.SurveyResponse, error) {
+	return onLeader(s, func(l *leader) (*eventspb.SurveyResponse, error) { return l.survey(ctx, req) })
+}
+
+// ListGroups implements eventspb.EventsServer.
+func (s *server) ListGroups(ctx context.Context, req *eventspb.ListGroupsRequest) (*eventspb.ListGroupsResponse, error) {
+	return onLeader(s, func(l *leader) (*eventspb.ListGroupsResponse, error) { return l.listGroups(ctx, req) })
+}
+
+// Survey implements eventspb.EventsClient.
+func (c localClient) Survey(ctx context.Context, req *eventspb.SurveyRequest, _ ...grpc.CallOption) (*eventspb.SurveyResponse, error) {
+	return c.server.Survey(ctx, req)
+}
+
+// ListGroups implements eventspb.EventsClient.
+func (c localClient) ListGroups(ctx context.Context, req *eventspb.ListGroupsRequest, _ ...grpc.CallOption) (*eventspb.ListGroupsResponse, error) {
+	return c.server.ListGroups(ctx, req)
+}
+
+// beginCount waits until the store is up to date and the leases are known, or running messages would seem to wait.
+func (l *leader) beginCount(ctx context.Context) error {
+	if err := l.proposer.readBarrier(ctx); err != nil {
+		return err
+	}
+	return l.awaitReports(ctx)
+}
+
+func (l *leader) survey(ctx context.Context, req *eventspb.SurveyRequest) (*eventspb.SurveyResponse, error) {
+	if err := l.beginCount(ctx); err != nil {
+		return nil, err
+	}
+	var group uint64
+	if queues := req.GetQueues(); req.GetGroup() != "" && len(queues) > 0 {
+		_, app, _, _ := events.Split(queues[0]) // a malformed name has no messages
+		var err error
+		if group, _, err = l.store.Group(app, req.GetGroup()); err != nil {
+			return nil, err
+		}
+	}
+	leased := map[string][]uint64{}
+	err := l.leases.do(ctx, func() {
+		for _, queue := range req.GetQueues() {
+			leased[queue] = l.leases.leased(queue, group)
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	res, err := l.store.Survey(req, l.cfg.clock.Now().UnixMilli(), leased)
+	if err != nil {
+		return nil, err
+	}
+	err = l.leases.do(ctx, func() {
+		for _, e := range res.GetEntries() {
+			if e.GetMessage() != nil {
+				l.leases.setState(e.GetMessage())
+			}
+		}
+	})
+	if err != nil {
+		return nil, err // the posted function may still write res
+	}
+	return res, nil
+}
+
+func (l *leader) listGroups(ctx context.Context, req *eventspb.ListGroupsRequest) (*eventspb.ListGroupsResponse, error) {
+	if err := l.beginCount(ctx); err != nil {
+		return nil, err
+	}
+	res, err := l.store.Groups(req)
+	if err != nil {
+		return nil, err
+	}
+	err = l.leases.do(ctx, func() {
+		for _, g := range res.GetGroups() {
+			info := g.GetInfo()
+			for _, queue := range info.GetQueues() {
+				info.Running += uint64(len(l.leases.leased(queue, g.GetId())))
+			}
+			info.Running = min(info.GetRunning(), info.GetWaiting())
+			info.Waiting -= info.GetRunning()
+		}
+	})
+	if err != nil {
+		return nil, err // the posted function may still write res
+	}
+	return res, nil
+}
