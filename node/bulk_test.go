@@ -3,6 +3,7 @@ package node_test
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -51,6 +52,7 @@ func TestCallsInBulkAreLimitedAndCanBeReleasedOverQuota(t *testing.T) {
 		{"an unknown alias", wire.Submissions{Key: "k", Calls: one, Qualifier: "none"}, wire.CodeNotFound},
 		{"an event's ID", wire.Submissions{Key: "k", Calls: []wire.Submission{{ID: "a@trigger"}}}, wire.CodeBadRequest},
 		{"a route's attribute", wire.Submissions{Key: "k", Calls: one, Attributes: map[string]string{"covey-route:": "r"}}, wire.CodeBadRequest},
+		{"a size without packing", wire.Submissions{Key: "k", Calls: []wire.Submission{{ID: "a", Size: 1}}}, wire.CodeBadRequest},
 		{"a large payload", wire.Submissions{Key: "k", Calls: []wire.Submission{{ID: "a", Body: make([]byte, wire.MaxSubmittedBody+1)}}}, wire.CodeTooLarge},
 	} {
 		if _, err := s.SubmitInvocations(ctx, "default", "echo", tc.in); !hasCode(err, tc.want) {
@@ -62,6 +64,35 @@ func TestCallsInBulkAreLimitedAndCanBeReleasedOverQuota(t *testing.T) {
 	s.must(err)
 	if len(found.Found) != 0 || found.Backlog.QuotaBytes != 1 || found.Backlog.UsedBytes == 0 {
 		t.Errorf("found %+v, with the backlog %+v", found.Found, found.Backlog)
+	}
+}
+
+func TestPackedCallsKeepTheirBytesAndAWaitBringsTheResponse(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t, 1)
+	s := &tenant{Client: c.Client(), t: t, cluster: c}
+	defer s.Close()
+	deploy(t, c, "echo", "echo", wire.FunctionSpec{})
+	in := wire.Submissions{Key: "k", Calls: []wire.Submission{
+		{ID: "binary", Body: []byte("\n\x00\xff\n")},
+		{ID: "refused", Body: []byte("1"), Attributes: map[string]string{"a b": "c"}},
+		{ID: "empty"},
+		{ID: "full", Body: []byte(strings.Repeat("x", wire.MaxSubmittedBody))},
+	}}
+	testenv.Eventually(t, "the calls are stored", func() error {
+		out, err := s.SubmitPacked(t.Context(), "default", "echo", in)
+		if err == nil && (len(out.Refused) != 1 || out.Refused[0].ID != "refused" || out.Refused[0].Code != wire.CodeBadRequest) {
+			t.Errorf("refused %+v", out.Refused)
+		}
+		return err
+	})
+	for _, call := range slices.Delete(in.Calls, 1, 2) {
+		if got, err := s.WaitResponse(t.Context(), "default", call.ID); err != nil || got.Response == nil || string(got.Response) != string(call.Body) {
+			t.Errorf("%s: got %.100v, %v", call.ID, got, err)
+		}
+	}
+	if _, err := s.WaitResponse(t.Context(), "default", "refused"); !hasCode(err, wire.CodeNotFound) {
+		t.Errorf("got %v", err)
 	}
 }
 

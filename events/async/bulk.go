@@ -22,32 +22,33 @@ var errDurable = errdefs.New(errdefs.ErrInvalid, "a durable function takes one c
 // maxBulkBytes leaves room in a transaction for the fields besides its appends.
 const maxBulkBytes = events.MaxTxnBytes - 8<<10
 
-// AcceptAll stores calls in one transaction. They must have the same function and qualifier, and inline payloads.
-// refused[i] is set if calls[i] is at fault itself, and the others are stored without it. A duplicate gets the RequestID of its
-// original. Within events.DedupWindow, another request with the same key adds nothing. calls must not be empty.
+// AcceptAll stores calls in their order, usually in one transaction. They must have the same function and qualifier, and inline
+// payloads. refused[i] is set if calls[i] is at fault itself, and the others are stored without it. A duplicate gets the RequestID of
+// its original. Within events.DedupWindow, another request with the same key adds nothing. calls must not be empty.
 func (c *Calls) AcceptAll(ctx context.Context, key string, calls []*dispatch.Submission) (refused []error, _ error) {
 	first := calls[0]
 	if err := c.checkFunction(ctx, first); err != nil {
 		return nil, err
 	}
-	if _, durable := c.cfg.View().Durable(state.AppName(first.App), state.FunctionName(first.Function), first.Qualifier); durable {
+	view := c.cfg.View()
+	if _, durable := view.Durable(state.AppName(first.App), state.FunctionName(first.Function), first.Qualifier); durable {
 		return nil, errDurable
 	}
+	app := view.App(state.AppName(first.App))
 	queue := events.Name(events.KindAsync, first.App, first.Function)
 	rule := c.cfg.Rules(queue)
 	now := c.cfg.Clock.Now()
-	// The keys of all transactions share one namespace.
-	txn := &eventspb.Txn{Dedup: fmt.Sprintf("%s/%.16x", queue, sha256.Sum256([]byte(key)))}
 	refused = make([]error, len(calls))
 	size := 0
-	var stored []*dispatch.Submission
+	stored := make([]*dispatch.Submission, 0, len(calls))
+	appends := make([]*eventspb.Append, 0, len(calls))
 	for i, call := range calls {
 		if err := c.bindObjects(ctx, call); err != nil {
 			return nil, err
 		}
 		m := call.Message(now)
 		var err error
-		if refused[i], err = c.checkMessage(ctx, first.App, rule, m); err != nil {
+		if refused[i], err = checkMessage(ctx, app, rule, m); err != nil {
 			return nil, err
 		}
 		if refused[i] == nil {
@@ -56,7 +57,7 @@ func (c *Calls) AcceptAll(ctx context.Context, key string, calls []*dispatch.Sub
 		if refused[i] != nil {
 			continue
 		}
-		next, err := c.appendOf(call, m)
+		next, err := appendOf(queue, call, m, now)
 		if err != nil {
 			return nil, err
 		}
@@ -64,30 +65,61 @@ func (c *Calls) AcceptAll(ctx context.Context, key string, calls []*dispatch.Sub
 		if size > maxBulkBytes {
 			return nil, fmt.Errorf("%w: with their attributes, the calls exceed %d bytes; submit fewer at once", frame.ErrTooLarge, maxBulkBytes)
 		}
-		txn.Appends = append(txn.Appends, next)
+		appends = append(appends, next)
 		stored = append(stored, call)
 	}
-	if len(txn.GetAppends()) == 0 {
-		return refused, nil
-	}
-	out, err := c.cfg.Store.Commit(ctx, txn)
-	if err != nil {
-		return nil, fmt.Errorf("accept calls of %s/%s: %w", first.App, first.Function, err)
-	}
-	if len(out.GetReceipts()) != len(stored) {
-		return nil, errdefs.New(errdefs.ErrConflict, "an earlier request had this key and other calls; give each request a key of its own")
-	}
-	for i, r := range out.GetReceipts() {
-		// All receipts of a repeated request are duplicates, so only the ID tells which calls had one before.
-		stored[i].Duplicate = r.GetId() != stored[i].RequestID
-		stored[i].RequestID = r.GetId()
+	// The keys of all transactions share one namespace.
+	dedup := fmt.Sprintf("%s/%.16x", queue, sha256.Sum256([]byte(key)))
+	for done := 0; done < len(stored); {
+		end := done + nextTxn(stored[done:])
+		err := c.commitCalls(ctx, &eventspb.Txn{Dedup: dedup, Appends: appends[done:end]}, stored[done:end])
+		if err != nil && done > 0 {
+			err = fmt.Errorf("%w: %w", errdefs.ErrOutcomeUnknown, err)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("accept calls of %s/%s: %w", first.App, first.Function, err)
+		}
+		dedup += "+"
+		done = end
 	}
 	return refused, nil
 }
 
+// nextTxn returns how many of the first calls can share a transaction. A call cannot replace one without Replace in its
+// own transaction, because the leader looks for that before it applies anything.
+func nextTxn(calls []*dispatch.Submission) int {
+	plain := map[string]bool{}
+	for n, call := range calls {
+		switch {
+		case call.Replace && plain[call.Dedup]:
+			return n
+		case !call.Replace && call.Dedup != "":
+			plain[call.Dedup] = true
+		}
+	}
+	return len(calls)
+}
+
+// commitCalls commits the appends of calls, and marks the duplicates.
+func (c *Calls) commitCalls(ctx context.Context, txn *eventspb.Txn, calls []*dispatch.Submission) error {
+	out, err := c.cfg.Store.Commit(ctx, txn)
+	if err != nil {
+		return err
+	}
+	if len(out.GetReceipts()) != len(calls) {
+		return errdefs.New(errdefs.ErrConflict, "an earlier request had this key and other calls; give each request a key of its own")
+	}
+	for i, r := range out.GetReceipts() {
+		// All receipts of a repeated request are duplicates, so only the ID tells which calls had one before.
+		calls[i].Duplicate = r.GetId() != calls[i].RequestID
+		calls[i].RequestID = r.GetId()
+	}
+	return nil
+}
+
 // checkMessage returns why a call's payload is unacceptable, or an error if that cannot be decided now. rule may be nil.
-func (c *Calls) checkMessage(ctx context.Context, app string, rule *dispatch.Rule, m *eventspb.Message) (refused, _ error) {
-	if err := c.cfg.View().App(state.AppName(app)).CheckBody(len(m.GetBody())); err != nil {
+func checkMessage(ctx context.Context, app *state.App, rule *dispatch.Rule, m *eventspb.Message) (refused, _ error) {
+	if err := app.CheckBody(len(m.GetBody())); err != nil {
 		return fmt.Errorf("%w: %w", frame.ErrTooLarge, err), nil
 	}
 	if err := checkKeys(m); err != nil {

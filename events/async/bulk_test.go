@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
@@ -66,6 +67,26 @@ func TestCallsInBulkAreDeduplicatedByTheirKeyAlone(t *testing.T) {
 	if refused := o.acceptAll("third", "nonsense"); refused[0] == nil {
 		t.Error("an invalid call was accepted")
 	}
+}
+
+func TestACallInBulkReplacesTheEarlierOnesOfItsRequest(t *testing.T) {
+	t.Parallel()
+	o := open(t, echo)
+	for range 2 { // a repeated request changes nothing
+		calls := callsOf("plain", "second", "last", "late")
+		for i, call := range calls {
+			call.Dedup, call.Replace, call.Delay = "key", i == 1 || i == 2, time.Hour
+		}
+		if _, err := o.calls.AcceptAll(t.Context(), "request", calls); err != nil {
+			t.Fatal(err)
+		}
+		if late := calls[3]; !late.Duplicate || late.RequestID != "last" || o.queue().GetDelayed() != 1 {
+			t.Fatalf("the last call stands for %s, and the queue is %v", late.RequestID, o.queue())
+		}
+	}
+	o.until("plain", dispatch.StatusCancelled)
+	o.until("second", dispatch.StatusCancelled)
+	o.until("last", StatusWaiting)
 }
 
 func TestAttributesCountForEachCallInBulk(t *testing.T) {

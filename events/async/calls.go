@@ -145,7 +145,7 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id strin
 		m.Blob = digest
 		m.BlobBytes = size
 	}
-	next, err := c.appendOf(call, m)
+	next, err := appendOf(queue, call, m, c.cfg.Clock.Now())
 	if err != nil {
 		return "", err
 	}
@@ -159,7 +159,10 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id strin
 
 // checkDelay applies the limit of a call that names its version by number.
 func checkDelay(call *dispatch.Submission) error {
-	if _, err := strconv.ParseUint(call.Qualifier, 10, 64); err != nil || call.Delay <= events.MaxVersionDelay {
+	if call.Delay <= events.MaxVersionDelay {
+		return nil
+	}
+	if _, err := strconv.ParseUint(call.Qualifier, 10, 64); err != nil {
 		return nil
 	}
 	return errdefs.New(errdefs.ErrInvalid, fmt.Sprintf(
@@ -167,13 +170,13 @@ func checkDelay(call *dispatch.Submission) error {
 }
 
 // appendOf returns the append that stores a call's message in its function's queue.
-func (c *Calls) appendOf(call *dispatch.Submission, m *eventspb.Message) (a *eventspb.Append, err error) {
+func appendOf(queue string, call *dispatch.Submission, m *eventspb.Message, now time.Time) (a *eventspb.Append, err error) {
 	a = &eventspb.Append{
-		Queue: events.Name(events.KindAsync, call.App, call.Function), Message: events.Encode(m),
+		Queue: queue, Message: events.Encode(m),
 		Dedup: call.Dedup, DelayMs: call.Delay.Milliseconds(), Transient: m.GetBlobBytes() > 0,
 	}
 	if call.Replace {
-		a.Replace, err = call.Replacement(c.cfg.Clock.Now())
+		a.Replace, err = call.Replacement(now)
 	}
 	return a, err
 }

@@ -45,5 +45,14 @@ func (c *Calls) Wait(ctx context.Context, app string, s *Status, limit time.Dura
 	return s, err
 }
 
+// AwaitEnd blocks while a submitted call waits or runs, and returns what is left of limit. It saves one who only wants the
+// end from reading the status twice. It may return early, as after an error, so [Calls.Status] and [Calls.Wait] must follow.
+func (c *Calls) AwaitEnd(ctx context.Context, app, id string, limit time.Duration) (left time.Duration) {
+	limit = min(limit, events.MaxWait)
+	began := time.Now()
+	_ = c.cfg.Store.Await(ctx, &eventspb.BrowseRequest{Prefix: events.Name(events.KindAsync, app, ""), Id: id, WaitMs: limit.Milliseconds() + 1})
+	return limit - time.Since(began)
+}
+
 // failures returns how many attempts of a live call have failed.
 func (s *Status) failures() uint32 { return s.stored.GetAttempt() - s.stored.GetLost() - 1 }

@@ -830,6 +830,11 @@ components:
       in: query
       description: List the checks.
       schema: {type: string}
+    response:
+      name: response
+      in: query
+      description: Adds the response of a call that has succeeded, if it has at most 64 KiB.
+      schema: {type: boolean}
     failures:
       name: failures
       in: query

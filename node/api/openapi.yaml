@@ -1553,9 +1553,10 @@ paths:
         - {$ref: '#/components/parameters/path.id'}
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/failures'}
+        - {$ref: '#/components/parameters/response'}
       responses:
         "200":
-          content: {application/json: {schema: {$ref: '#/components/schemas/Invocation'}}}
+          content: {application/json: {schema: {$ref: '#/components/schemas/FoundInvocation'}}}
           description: The result.
         "400": {$ref: '#/components/responses/BadRequest'}
         "401": {$ref: '#/components/responses/Unauthenticated'}
@@ -3753,6 +3754,11 @@ components:
       name: recipient
       schema: {items: {type: string}, type: array}
     request: {description: Only lines from this request., in: query, name: request, schema: {type: string}}
+    response:
+      description: Adds the response of a call that has succeeded, if it has at most 64 KiB.
+      in: query
+      name: response
+      schema: {type: boolean}
     running:
       description: List only calls that are running.
       in: query
@@ -6597,7 +6603,12 @@ components:
       type: object
     RefusedSubmission:
       description: RefusedSubmission is a call that will not run.
-      properties: {id: {type: string}, reason: {type: string}}
+      properties:
+        code:
+          $ref: '#/components/schemas/Code'
+          description: '`code` is that of the error which the call would have got in a request of its own.'
+        id: {type: string}
+        reason: {type: string}
       required: [id, reason]
       type: object
     Release:
@@ -7301,9 +7312,13 @@ components:
     Submission:
       description: Submission is one of Submissions.
       properties:
+        attributes:
+          additionalProperties: {type: string}
+          description: '`attributes` is metadata for this call. It overrides that of all calls.'
+          type: object
         body: {contentEncoding: base64, description: '`body` is the payload, of at most 32 KiB.', type: string}
         content_type:
-          description: '`content_type` is that of the payload. The default is "application/json".'
+          description: '`content_type` is that of the payload. The default is "application/json", but a packed request has none.'
           type: string
         dedup:
           description: '`dedup` is the idempotency key. For ten minutes, a later call of the function with the same one is dropped.'
@@ -7332,6 +7347,9 @@ components:
           description: '`replace` makes the call take the place of the waiting one with its `dedup`. If none waits, the call is added.'
           type: boolean
         routing_key: {description: '`routing_key` is what the header X-Covey-Key is for a single call.', type: string}
+        size:
+          description: '`size` replaces `body` in a request of the type application/vnd.covey.submissions. Its JSON is one line, and the payloads follow the line break unencoded, in their order.'
+          type: integer
       required: [id]
       type: object
     Submissions:

@@ -35,13 +35,24 @@ func (c *Client) WatchInvocation(ctx context.Context, app, id string, goOn func(
 	})
 }
 
+// WaitResponse is like [Client.WaitInvocation], but the answer that ends the wait brings a small response along.
+// If Response is nil although the call has succeeded, use [Client.InvocationResult]. After an error, the status may be nil.
+func (c *Client) WaitResponse(ctx context.Context, app, id string) (*wire.FoundInvocation, error) {
+	return followFrom(ctx, c, nil, invocationPath(app, id), url.Values{"response": {"true"}}, func(in *wire.FoundInvocation) bool { return !in.Done() })
+}
+
 // follow reads a resource whose route takes the parameter wait, until goOn returns false or ctx is done. goOn may
 // change query. If a later request fails, follow returns the last answer with the error.
 func follow[T any](ctx context.Context, c *Client, path string, query url.Values, goOn func(*T) bool) (*T, error) {
-	last, err := get[T](ctx, c, path)
-	if err != nil || !goOn(last) {
-		return last, err
+	first, err := get[T](ctx, c, path)
+	if err != nil || !goOn(first) {
+		return first, err
 	}
+	return followFrom(ctx, c, first, path, query, goOn)
+}
+
+// followFrom is follow after an answer, or from the start if last is nil. It outlasts an outage once it has an answer.
+func followFrom[T any](ctx context.Context, c *Client, last *T, path string, query url.Values, goOn func(*T) bool) (*T, error) {
 	wait, pause := firstWait, minPollInterval
 	for polls := false; ; {
 		query.Set("wait", wait.String())
@@ -57,9 +68,12 @@ func follow[T any](ctx context.Context, c *Client, path string, query url.Values
 			return next, nil
 		case err == nil:
 			last = next
-		case !polls && refusedWith(err, wire.CodeBadRequest): // a node of an earlier build, during an upgrade
+		case query.Has("response") && refusedWith(err, wire.CodeBadRequest): // a node of an earlier build, during an upgrade
+			query.Del("response")
+			continue
+		case !polls && refusedWith(err, wire.CodeBadRequest): // a still earlier one
 			polls = true
-		case !errors.Is(err, ErrUnavailable) && !errors.As(err, new(*UnknownOutcomeError)):
+		case last == nil, !errors.Is(err, ErrUnavailable) && !errors.As(err, new(*UnknownOutcomeError)):
 			return last, err
 		}
 		if time.Since(began) >= wait {

@@ -18,8 +18,8 @@ const (
 	// OptionGroup, OptionPriority and OptionReplace, and returns OptionID and OptionDuplicate.
 	OpSubmit = "submit"
 	// OpSubmitAll submits up to 256 calls of the function Target at once. The body and the reply are the JSON
-	// of the HTTP API's submissions. The node chooses the request's key and the calls' IDs if they are
-	// missing, and the reply lists the IDs as "ids", with "" for a refused call.
+	// of the HTTP API's submissions, and the body may be packed as there. The node chooses the request's key
+	// and the calls' IDs if they are missing, and the reply lists the IDs as "ids", with "" for a refused call.
 	OpSubmitAll = "submit-all"
 	// OpProgress puts its body, which is JSON of up to [MaxProgress] bytes, in the status of the running call.
 	// It has no Target, and no effect in a call without a status.

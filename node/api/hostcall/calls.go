@@ -82,6 +82,9 @@ func (s *Server) status(ctx context.Context, r *request) (*plugins.HostReply, er
 	if call, err = s.cfg.Calls.Wait(ctx, r.on.App, call, wait, async.AnyFailures); err != nil {
 		return nil, err
 	}
+	if wait > 0 {
+		return jsonReply(submission.WithResponse(state.AppName(r.on.App), call))
+	}
 	return jsonReply(submission.Status(state.AppName(r.on.App), call))
 }
 

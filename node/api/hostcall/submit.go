@@ -53,7 +53,13 @@ func (s *Server) submit(ctx context.Context, r *request) (*plugins.HostReply, er
 // submitAll enqueues several invocations of one function.
 func (s *Server) submitAll(ctx context.Context, r *request) (*plugins.HostReply, error) {
 	bulk := submission.Bulk{Shared: *requestOf(r), NameObjects: refuseObjects}
-	if err := r.decode(&bulk.Submissions); err != nil {
+	var err error
+	if r.ContentType == wire.PackedType {
+		err = bulk.Unpack(r.Body, r.decodeText)
+	} else {
+		err = r.decode(&bulk.Submissions)
+	}
+	if err != nil {
 		return nil, err
 	}
 	bulk.Shared.Qualifier = cmp.Or(r.qualifier, bulk.Qualifier)
@@ -88,8 +94,10 @@ func refuseObjects(_ *dispatch.Submission, input, output *wire.ObjectRef) error 
 }
 
 // decode parses the request's body. It refuses an unknown field, which could be an option that this node would not honor.
-func (r *request) decode(into any) error {
-	body := json.NewDecoder(bytes.NewReader(r.Body))
+func (r *request) decode(into any) error { return r.decodeText(r.Body, into) }
+
+func (r *request) decodeText(text []byte, into any) error {
+	body := json.NewDecoder(bytes.NewReader(text))
 	body.DisallowUnknownFields()
 	if err := body.Decode(into); err != nil {
 		return problem(frame.ErrorInvalid, "read the JSON of %s: %v", r.Op, err)

@@ -25,10 +25,31 @@ type Bulk interface {
 }
 
 // submitInvocations serves POST …/functions/{name}/submissions.
-func (s *Handler) submitInvocations(c *rest.Request, in wire.Submissions) error {
+func (s *Handler) submitInvocations(c *rest.Request) error {
+	var bulk submission.Bulk
+	if rest.Header(c.R, "Content-Type") != wire.PackedType {
+		if err := c.Decode(&bulk.Submissions); err != nil {
+			return err
+		}
+	} else {
+		body, err := s.readPacked(c)
+		if err != nil {
+			return err
+		}
+		defer s.Bodies.Put(body)
+		err = bulk.Unpack(body, func(head []byte, out any) error {
+			if err := rest.ReserveJSON(c.R.Context(), head); err != nil {
+				return err
+			}
+			return c.Unmarshal(head, out)
+		})
+		if err != nil {
+			return err
+		}
+	}
 	// The metrics count each call, as if it had come alone.
 	counter := exchange{s: s, begin: time.Now(), app: rest.AppOf(c.R), name: state.FunctionName(c.R.PathValue("name"))}
-	out, refused, err := s.submit(c, in)
+	out, refused, err := s.submit(c, &bulk)
 	if err != nil {
 		counter.countFailure(rest.FailureOf(err).Status)
 		return err
@@ -43,13 +64,26 @@ func (s *Handler) submitInvocations(c *rest.Request, in wire.Submissions) error 
 	return c.Reply(http.StatusOK, out)
 }
 
+// readPacked reads a request with many payloads. The limit of a single one does not apply to it.
+func (s *Handler) readPacked(c *rest.Request) ([]byte, error) {
+	if n := c.R.ContentLength; n >= 0 && n <= min(s.Bodies.Max, rest.MaxDocument) {
+		return s.Bodies.Read(c.W, c.R, nil)
+	}
+	body, err := rest.ReadAll(c.W, c.R, rest.MaxDocument)
+	if err != nil {
+		return nil, rest.BodyError(err)
+	}
+	rest.SetReadDeadline(c.W, time.Time{})
+	return body, nil
+}
+
 // submit stores the calls, and also returns why it has refused each, or nil.
-func (s *Handler) submit(c *rest.Request, in wire.Submissions) (_ wire.Submitted, refused []error, _ error) {
+func (s *Handler) submit(c *rest.Request, bulk *submission.Bulk) (_ wire.Submitted, refused []error, _ error) {
 	if s.Drain.Started() {
 		return wire.Submitted{}, nil, plugins.ErrDraining
 	}
-	bulk := submission.Bulk{Submissions: in, Shared: plugins.NewCall("", string(rest.AppOf(c.R)), c.R.PathValue("name"), "", nil)}
-	bulk.Shared.Qualifier = in.Qualifier
+	bulk.Shared = plugins.NewCall(c.ID, string(rest.AppOf(c.R)), c.R.PathValue("name"), "", nil)
+	bulk.Shared.Qualifier = bulk.Qualifier
 	bulk.Shared.Trace = traceparent(c.R)
 	bulk.Shared.Caller = string(c.Caller.ID)
 	bulk.NameObjects = func(call *dispatch.Submission, input, output *wire.ObjectRef) error {

@@ -1,9 +1,12 @@
 package submission
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -27,11 +30,34 @@ type Bulk struct {
 	Shared plugins.Call
 	// NameObjects authorizes the input and the output of a call, and sets them.
 	NameObjects func(call *dispatch.Submission, input, output *wire.ObjectRef) error
+
+	packed bool
 }
 
 // Store stores calls together. Package async implements it.
 type Store interface {
 	AcceptAll(ctx context.Context, key string, calls []*dispatch.Submission) (refused []error, err error)
+}
+
+// Unpack sets b.Submissions from a body of the type [wire.PackedType]. The payloads remain parts of body.
+func (b *Bulk) Unpack(body []byte, unmarshal func(text []byte, out any) error) error {
+	head, payloads, _ := bytes.Cut(body, []byte("\n"))
+	if err := unmarshal(head, &b.Submissions); err != nil {
+		return err
+	}
+	for i := range b.Calls {
+		call := &b.Calls[i]
+		if call.Body != nil || call.Size < 0 || call.Size > len(payloads) {
+			return invalid("call %d of a packed request must have no body, and the size of a payload that follows the first line", i)
+		}
+		call.Body, payloads = payloads[:call.Size:call.Size], payloads[call.Size:]
+		call.Size = 0
+	}
+	if len(payloads) > 0 {
+		return invalid("%d bytes follow the last payload", len(payloads))
+	}
+	b.packed = true
+	return nil
 }
 
 // Submit stores the calls that are valid. It also returns why it has refused each call, or nil.
@@ -46,18 +72,27 @@ func (b *Bulk) Submit(ctx context.Context, store Store) (out wire.Submitted, ref
 	shared := b.Shared
 	shared.Supply(attributes)
 	refused = make([]error, len(b.Calls))
-	var calls []*dispatch.Submission
-	var places []int // of those calls in the request
-	for i, one := range b.Calls {
-		call := &dispatch.Submission{Call: shared, Watched: b.Watched, InputName: one.Name}
+	all := make([]dispatch.Submission, len(b.Calls))
+	calls := make([]*dispatch.Submission, 0, len(all))
+	places := make([]int, 0, len(all)) // of those calls in the request
+	for i := range all {
+		call, one := &all[i], &b.Calls[i]
+		*call = dispatch.Submission{Call: shared, Watched: b.Watched, InputName: one.Name}
 		call.RequestID = one.ID
-		call.ContentType = cmp.Or(one.ContentType, "application/json")
+		call.ContentType = one.ContentType
+		if !b.packed {
+			call.ContentType = cmp.Or(one.ContentType, "application/json")
+		}
 		call.Body = one.Body
 		call.Key = one.RoutingKey
 		if err := b.NameObjects(call, one.Input, one.Output); err != nil {
 			return out, nil, err
 		}
-		if refused[i] = Apply(call, one.CallOptions); refused[i] == nil {
+		refused[i] = Apply(call, one.CallOptions)
+		if refused[i] == nil && len(one.Attributes) > 0 {
+			refused[i] = b.supplyOwn(call, attributes, one.Attributes)
+		}
+		if refused[i] == nil {
 			calls = append(calls, call)
 			places = append(places, i)
 		}
@@ -76,11 +111,25 @@ func (b *Bulk) Submit(ctx context.Context, store Store) (out wire.Submitted, ref
 	}
 	for i, why := range refused {
 		if why != nil {
-			detail := rest.FailureOf(why).Detail
-			out.Refused = append(out.Refused, wire.RefusedSubmission{ID: b.Calls[i].ID, Reason: strings.ToValidUTF8(detail[:min(len(detail), maxRefusal)], "")})
+			failure := rest.FailureOf(why)
+			reason := strings.ToValidUTF8(failure.Detail[:min(len(failure.Detail), maxRefusal)], "")
+			out.Refused = append(out.Refused, wire.RefusedSubmission{ID: b.Calls[i].ID, Reason: reason, Code: failure.Code})
 		}
 	}
 	return out, refused, nil
+}
+
+// supplyOwn gives a call both the attributes of all calls and its own.
+func (b *Bulk) supplyOwn(call *dispatch.Submission, shared, own map[string]string) error {
+	own, err := headerAttributes(own)
+	if err != nil {
+		return err
+	}
+	all := maps.Clone(shared)
+	maps.Copy(all, own)
+	call.Attributes = slices.Clone(b.Shared.Attributes)
+	call.Supply(all)
+	return nil
 }
 
 // checkRequest applies the limits of a request.
@@ -99,6 +148,8 @@ func checkRequest(in wire.Submissions) error {
 			return invalid("the id of call %d is not a request ID", i)
 		case !httpguts.ValidHeaderFieldValue(call.ContentType):
 			return invalid("the content type of call %d is not valid in a header", i)
+		case call.Size != 0:
+			return invalid("call %d has a size, so the request's Content-Type must be %s", i, wire.PackedType)
 		case !ValidInputName(call.Name):
 			return invalid("the name of call %d must have up to %d bytes of UTF-8", i, frame.MaxFileName)
 		case len(call.Body) > wire.MaxSubmittedBody || total > wire.MaxSubmittedBytes:

@@ -3,6 +3,7 @@ package submission
 import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/async"
+	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -20,6 +21,18 @@ func Status(app state.AppName, s *async.Status) wire.Invocation {
 		InputSHA256: s.Input, Dropped: s.Dropped, Final: s.Final, Name: s.Name, Output: output, StartedExecution: s.StartedExecution,
 		Group: s.Group, Priority: s.Priority, OrderKey: s.OrderKey, Progress: s.Progress, ReplacedBy: s.ReplacedBy,
 	}
+}
+
+// WithResponse returns a call's status, and its response if the status holds all of that.
+func WithResponse(app state.AppName, s *async.Status) wire.FoundInvocation {
+	found := wire.FoundInvocation{Invocation: Status(app, s)}
+	if s.Status == dispatch.StatusSucceeded && !s.Dropped && s.Output == nil && int64(len(s.Body)) == s.Bytes {
+		found.Response = s.Body
+		if s.Body == nil {
+			found.Response = []byte{}
+		}
+	}
+	return found
 }
 
 // Group converts a group's counts to their API form.

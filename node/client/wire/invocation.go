@@ -166,5 +166,5 @@ type FoundInvocations struct {
 type FoundInvocation struct {
 	Invocation
 	// Response is the response of a call that succeeded. If it is absent although it is not empty, fetch it separately.
-	Response []byte `json:"response,omitempty"`
+	Response []byte `json:"response,omitzero"`
 }

@@ -9,6 +9,10 @@ const (
 	MaxSubmittedBytes = 256 << 10
 )
 
+// PackedType is the media type of [Submissions] whose payloads need no encoding. The JSON is then one line, in which each
+// call has a Size instead of a Body. The payloads follow the line break, in their order and with nothing between them.
+const PackedType = "application/vnd.covey.submissions"
+
 // Submissions are asynchronous calls of one function, which are stored together. A durable function refuses them.
 type Submissions struct {
 	// Key deduplicates the request for ten minutes. The IDs of the calls do not, so a call may be repeated under its ID.
@@ -27,10 +31,15 @@ type Submissions struct {
 type Submission struct {
 	// ID is the call's request ID.
 	ID string `json:"id"`
-	// ContentType is that of the payload. The default is "application/json".
+	// ContentType is that of the payload. The default is "application/json", but a packed request has none.
 	ContentType string `json:"content_type,omitempty"`
 	// Body is the payload, of at most 32 KiB.
 	Body []byte `json:"body,omitempty"`
+	// Size replaces Body in a request of the type application/vnd.covey.submissions. Its JSON is one line, and the payloads
+	// follow the line break unencoded, in their order.
+	Size int `json:"size,omitempty"`
+	// Attributes is metadata for this call. It overrides that of all calls.
+	Attributes map[string]string `json:"attributes,omitempty"`
 	// Name is the name of the payload, such as a file's, which the function gets. It has up to 1,024 bytes of UTF-8.
 	Name string `json:"name,omitempty"`
 	// Input replaces Body with the data of an object, which the caller must be allowed to read.
@@ -69,6 +78,8 @@ type DuplicateSubmission struct {
 type RefusedSubmission struct {
 	ID     string `json:"id"`
 	Reason string `json:"reason"`
+	// Code is that of the error which the call would have got in a request of its own.
+	Code Code `json:"code,omitempty"`
 }
 
 // InvocationRelease names finished calls whose outcomes the caller has saved. Their results and
