@@ -62,6 +62,7 @@ func TestIntegrationClientsConform(t *testing.T) {
 		})
 	}
 	t.Run("lost answers", func(t *testing.T) { testLostAnswers(t, c) })
+	t.Run("merging", func(t *testing.T) { testMerging(t, c) })
 	t.Run("login", func(t *testing.T) { testLogin(t, c) })
 	t.Run("scopes", func(t *testing.T) { testScopes(t, c) })
 	t.Run("gunicorn", func(t *testing.T) { testGunicorn(t, c) })

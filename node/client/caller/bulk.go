@@ -1,6 +1,7 @@
 package caller
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -77,33 +78,62 @@ func nextRequest(calls []encoded) int {
 
 func (r *remote) submitAll(ctx context.Context, calls []encoded, receipts []Receipt) (refused []error, err error) {
 	if len(calls[0].input) > wire.MaxSubmittedBody {
-		receipts[0], err = r.submit(ctx, calls[0].input, calls[0].options)
+		receipts[0], err = r.submitAlone(ctx, calls[0].input, calls[0].options)
 		if errors.Is(err, ErrInvalid) {
 			return []error{err}, nil
 		}
 		return nil, err
 	}
-	in := wire.Submissions{Key: ulid.Make().String(), Qualifier: r.qualifier}
-	places := make(map[string]int, len(calls))
-	for i, call := range calls {
-		id := ulid.Make().String()
-		places[id] = i
-		in.Calls = append(in.Calls, wire.Submission{ID: id, Body: call.input, RoutingKey: call.key, CallOptions: call.async.CallOptions()})
+	in := r.submissions(calls)
+	out, err := r.api.SubmitPacked(ctx, r.app, r.function, in)
+	if refusedWhole(err) { // the node may be of an earlier release
+		out, err = r.api.SubmitInvocations(ctx, r.app, r.function, in)
 	}
-	out, err := r.api.SubmitInvocations(ctx, r.app, r.function, in)
 	if err != nil {
 		return nil, translate(err)
 	}
-	for id, i := range places {
-		receipts[i].ID = id
+	return readReceipts(in, out, receipts), nil
+}
+
+// submissions returns the request that stores calls.
+func (r *remote) submissions(calls []encoded) wire.Submissions {
+	in := wire.Submissions{Key: ulid.Make().String(), Qualifier: r.qualifier, Calls: make([]wire.Submission, len(calls))}
+	for i := range calls {
+		call := &calls[i]
+		in.Calls[i] = wire.Submission{
+			ID: ulid.Make().String(), ContentType: "application/json", Body: call.input, RoutingKey: call.key, CallOptions: call.async.CallOptions(),
+		}
+	}
+	return in
+}
+
+// refusedWhole reports whether a node has stored none of a request's calls, although it might take them in another form.
+func refusedWhole(err error) bool {
+	answer, ok := errors.AsType[*client.Error](err)
+	return ok && !errors.As(err, new(*client.UnknownOutcomeError)) && (errors.Is(answer, ErrInvalid) || answer.Code == wire.CodeLimit)
+}
+
+// readReceipts sets the receipts of a request's calls. refused is nil, or has the reason for refusing each.
+func readReceipts(in wire.Submissions, out *wire.Submitted, receipts []Receipt) (refused []error) {
+	for i := range in.Calls {
+		receipts[i].ID = in.Calls[i].ID
+	}
+	if len(out.Duplicates)+len(out.Refused) == 0 {
+		return nil
+	}
+	places := make(map[string]int, len(in.Calls))
+	for i := range in.Calls {
+		places[in.Calls[i].ID] = i
 	}
 	for _, d := range out.Duplicates {
 		receipts[places[d.ID]] = Receipt{ID: d.Original, Duplicate: true}
 	}
-	refused = make([]error, len(calls))
+	refused = make([]error, len(in.Calls))
 	for _, call := range out.Refused {
 		receipts[places[call.ID]] = Receipt{}
-		refused[places[call.ID]] = fmt.Errorf("%w: %s", client.ErrInvalid, call.Reason)
+		refused[places[call.ID]] = &client.Error{Problem: wire.Problem{
+			Code: cmp.Or(call.Code, wire.CodeBadRequest), Detail: call.Reason, RequestID: call.ID, Resend: wire.ResendNo,
+		}}
 	}
-	return refused, nil
+	return refused
 }

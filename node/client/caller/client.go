@@ -24,8 +24,9 @@ const (
 
 // Client holds the connections to a cluster. Create one, and share it.
 type Client struct {
-	api *client.Client
-	app string
+	api    *client.Client
+	merger *merger
+	app    string
 }
 
 // New returns a client. It opens no connection until it is used.
@@ -38,11 +39,11 @@ func New(cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Client{api, cmp.Or(cfg.App, os.Getenv("COVEY_APP"), "default")}, nil
+	return &Client{api, new(merger), cmp.Or(cfg.App, os.Getenv("COVEY_APP"), "default")}, nil
 }
 
 // InApp returns a client for another app, which shares c's connections.
-func (c *Client) InApp(app string) *Client { return &Client{c.api, app} }
+func (c *Client) InApp(app string) *Client { return &Client{c.api, c.merger, app} }
 
 // split parses [APP/]NAME.
 func (c *Client) split(name string) (app, rest string) {
@@ -66,12 +67,16 @@ func (c *Client) Close() { c.api.Close() }
 
 // remote is the backend of a function in a cluster.
 type remote struct {
-	api                      *client.Client
-	app, function, qualifier string
+	api    *client.Client
+	merger *merger
+	target
 }
 
+// target is what the calls of one request have in common.
+type target struct{ app, function, qualifier string }
+
 func newRemote(c *Client, name string) *remote {
-	r := &remote{api: c.api}
+	r := &remote{api: c.api, merger: c.merger}
 	r.app, name = c.split(name)
 	r.function, r.qualifier, _ = strings.Cut(name, ":")
 	return r
@@ -93,7 +98,7 @@ func (r *remote) invoke(ctx context.Context, input []byte, o options) ([]byte, e
 	return reply.Body, statusError(reply.Status, reply.Body)
 }
 
-func (r *remote) submit(ctx context.Context, input []byte, o options) (Receipt, error) {
+func (r *remote) submitAlone(ctx context.Context, input []byte, o options) (Receipt, error) {
 	accepted, err := r.api.Submit(ctx, r.call(input, o), o.async)
 	if accepted.Execution != "" {
 		return Receipt{Execution: accepted.Execution}, nil
@@ -106,7 +111,7 @@ func (r *remote) status(ctx context.Context, id string) (*CallStatus, error) {
 }
 
 func (r *remote) wait(ctx context.Context, id string) ([]byte, error) {
-	call, err := r.api.WaitInvocation(ctx, r.app, id)
+	call, err := r.api.WaitResponse(ctx, r.app, id)
 	if err != nil {
 		return nil, err
 	}
@@ -114,14 +119,16 @@ func (r *remote) wait(ctx context.Context, id string) ([]byte, error) {
 	case wire.InvocationCancelled:
 		return nil, ErrCancelled
 	case wire.InvocationFailed:
-		return nil, fmt.Errorf("%w: %w", ErrFailed, causeOf(call))
+		return nil, fmt.Errorf("%w: %w", ErrFailed, causeOf(&call.Invocation))
 	}
-	var output bytes.Buffer
-	if err := r.api.InvocationResult(ctx, r.app, id, &output); err != nil {
-		return nil, err
+	output := bytes.NewBuffer(call.Response)
+	if call.Response == nil {
+		if err := r.api.InvocationResult(ctx, r.app, id, output); err != nil {
+			return nil, err
+		}
 	}
 	if call.StartedExecution { // the output would decode as an empty struct
-		return nil, fmt.Errorf("the function is durable, so the call has only started %s; see `covey execution`", &output)
+		return nil, fmt.Errorf("the function is durable, so the call has only started %s; see `covey execution`", output)
 	}
 	return output.Bytes(), statusError(call.HTTPStatus, output.Bytes())
 }

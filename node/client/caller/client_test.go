@@ -32,7 +32,7 @@ func functionOn(t *testing.T, n node) *Function[int, int] {
 		t.Fatal(err)
 	}
 	t.Cleanup(api.Close)
-	return NewFunction[int, int](&Client{api, "default"}, "f")
+	return NewFunction[int, int](&Client{api, new(merger), "default"}, "f")
 }
 
 func TestWaitReturnsAnErrorStatusAsInvokeDoes(t *testing.T) {

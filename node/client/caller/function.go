@@ -62,6 +62,7 @@ func (f *Function[In, Out]) Invoke(ctx context.Context, in In, opts ...Option) (
 }
 
 // Submit stores a call and returns. The call survives restarts, and Covey retries it if it fails, so it runs at least once.
+// Concurrent submissions share a request. Each keeps its own options, error and context.
 func (f *Function[In, Out]) Submit(ctx context.Context, in In, opts ...Option) (Receipt, error) {
 	input, o, err := encode(in, opts)
 	if err != nil {

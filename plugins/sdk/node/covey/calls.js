@@ -17,6 +17,7 @@ const { ask, contentOf, optionsOf } = require('./platform.js');
 const maxCalls = 256;
 const maxBody = 32 << 10;
 const maxBytes = 256 << 10;
+const packedType = 'application/vnd.covey.submissions';
 // In milliseconds: the longest wait that a node serves, and the time that its answer may take.
 const maxWait = 30_000;
 const answerTime = 1000;
@@ -53,7 +54,8 @@ async function submitAll(via, name, payloads, { each, attributes = {}, type, ...
 				continue;
 			}
 			const fields = batch.map((call) => submission(call.body, call.contentType, Object.fromEntries(call.options)));
-			const answer = await askJSON(via, 'submit-all', name, asJSON({ attributes: Object.fromEntries(shared), calls: fields }));
+			const body = pack({ attributes: Object.fromEntries(shared), calls: fields }, batch.map((call) => call.body));
+			const answer = await askJSON(via, 'submit-all', name, { body, contentType: packedType });
 			ids.push(...answer.ids);
 			refusals.push(...answer.refused ?? []);
 		}
@@ -103,15 +105,32 @@ function* batches(calls) {
 }
 
 /**
- * Returns a call as the JSON of a request with many, given the options of its own request.
+ * Describes a call for the first line of a packed request, given the options of its own request.
  * @type {(body: Uint8Array, contentType: string, options: Fields) => Fields}
  */
 function submission(body, contentType, options) {
-	const text = (/** @type {string} */ name) => options[`covey-${name}`]?.toString();
+	const delay = options['covey-delay'];
 	return {
-		body: Buffer.from(body).toString('base64'), content_type: contentType, group: text('group'), priority: text('priority'),
-		order_key: text('key'), dedup: text('dedup'), replace: text('replace') && true, delay_ms: text('delay') && Number(text('delay')),
+		id: undefined, size: body.length, content_type: contentType, group: options['covey-group']?.toString(), priority: options['covey-priority']?.toString(),
+		order_key: options['covey-key']?.toString(), dedup: options['covey-dedup']?.toString(), replace: options['covey-replace'] && true,
+		delay_ms: delay === undefined ? undefined : Number(delay),
 	};
+}
+
+/**
+ * Returns a request with many calls: a line of JSON, and then their payloads.
+ * @type {(head: Fields, payloads: Uint8Array[]) => Buffer}
+ */
+const pack = (head, payloads) => Buffer.concat([Buffer.from(`${JSON.stringify(head)}\n`), ...payloads]);
+
+/**
+ * Returns the first line of a packed request, and each call's payload.
+ * @type {(body: Buffer) => [Fields, Buffer[]]}
+ */
+function unpack(body) {
+	let at = body.indexOf('\n') + 1;
+	const head = JSON.parse(body.toString('utf8', 0, at));
+	return [head, /** @type {Fields[]} */ (head.calls).map(({ size }) => body.subarray(at, at += size))];
 }
 
 /** @type {(via: Via, id: string, options?: Options) => Promise<Fields>} */
@@ -140,7 +159,9 @@ async function wait(via, id, options = {}) {
 		}
 		throw call.http_status >= 300 ? statusError(call.http_status, Buffer.from(call.reason ?? '')) : platformError(call.error_type || 'Failed', call.reason);
 	}
-	const reply = await ask(via, 'result', id, nothing, [['covey-app', options.app]], options.signal);
+	const reply = call.response === undefined ?
+		await ask(via, 'result', id, nothing, [['covey-app', options.app]], options.signal) :
+		{ body: Buffer.from(call.response, 'base64'), contentType: call.content_type ?? '' };
 	if (call.started_execution) {
 		throw platformError('InvalidRequest', `the function is durable, so the call has only started ${reply.body}`);
 	}
@@ -309,4 +330,7 @@ function statusError(code, body) {
 	return new CoveyError(`HTTP${code}`, body.subarray(0, 8 << 10).toString());
 }
 
-module.exports = { Group, Selection, cancel, checkAttributes, functionError, newFunction, platformError, status, statusError, submission, submitAll, wait };
+module.exports = {
+	Group, Selection, cancel, checkAttributes, functionError, maxBody, maxBytes, maxCalls, newFunction, pack, packedType, platformError, status,
+	statusError, submission, submitAll, unpack, wait,
+};

@@ -99,28 +99,36 @@ class Endpoint {
 	#sendOnce(exchange, signal) {
 		const { method, path, lane, body = new Uint8Array(0) } = exchange;
 		const confirms = body.length > confirmAbove;
-		// Node writes each character of a header as one byte.
-		const headers = Object.fromEntries(Object.entries(exchange.headers).map(([name, value]) => [name, Buffer.from(value).toString('latin1')]));
+		/** @type {Record<string, string>} */
+		const headers = { 'Content-Length': String(body.length) };
+		for (const [name, value] of Object.entries(exchange.headers)) { // Node writes each character of a header as one byte.
+			headers[name] = /[^ -~]/.test(value) ? Buffer.from(value).toString('latin1') : value;
+		}
 		return new Promise((resolve, reject) => {
-			const request = this.#library.request({ ...this.#address, method, path, headers, signal, agent: this.#agents[lane] });
+			signal.throwIfAborted();
+			const request = this.#library.request({ host: this.#address.host, port: this.#address.port, method, path, headers, agent: this.#agents[lane] });
 			const write = () => {
 				exchange.sent = true;
 				request.end(body);
 			};
-			signal.addEventListener('abort', () => reject(signal.reason)); // A request that waits for a connection does not report it.
+			signal.addEventListener('abort', () => {
+				reject(signal.reason); // A request that waits for a connection does not report its end.
+				request.destroy();
+			});
 			request.on('error', (err) => {
 				const rejected = /** @type {tls.TLSSocket | null} */ (request.socket)?.authorizationError;
 				reject(rejected ? new Untrusted(err.message) : err);
 			});
 			request.on('response', (response) => {
-				response.toArray().then((chunks) => {
+				/** @type {Buffer[]} */
+				const chunks = [];
+				response.on('data', (chunk) => chunks.push(chunk)).on('error', reject).on('end', () => {
 					resolve({ status: response.statusCode ?? 0, headers: response.headers, body: Buffer.concat(chunks) });
 					if (!request.writableEnded) { // The node has not asked for the body.
 						request.destroy();
 					}
-				}, reject);
+				});
 			});
-			request.setHeader('Content-Length', body.length);
 			if (confirms) {
 				request.setHeader('Expect', '100-continue');
 				request.once('continue', write).write(Buffer.alloc(0));

@@ -1,7 +1,7 @@
 // fakeCluster, which index.d.ts documents.
 'use strict';
 
-const { checkAttributes, platformError } = require('./calls.js');
+const { checkAttributes, platformError, unpack } = require('./calls.js');
 const { Context } = require('./context.js');
 const { CoveyError } = require('./errors.js');
 const { decode, encode } = require('./invoke.js');
@@ -69,7 +69,7 @@ class FakeCluster {
 		case 'send':
 			return withID(this.#accept(op, target, request).id);
 		case 'submit-all':
-			return withJSON(this.#submitAll(target, JSON.parse(request.body.toString())));
+			return withJSON(this.#submitAll(target, ...unpack(request.body)));
 		case 'progress':
 			return this.#progress(context, request.body);
 		case 'status':
@@ -154,15 +154,16 @@ class FakeCluster {
 		return call;
 	}
 
-	/** @type {(target: string, together: Fields) => Fields} */
-	#submitAll(target, { attributes, calls }) {
+	/** @type {(target: string, together: Fields, payloads: Buffer[]) => Fields} */
+	#submitAll(target, { attributes, calls }, payloads) {
 		this.#need('submit', target);
 		/** @type {Fields[]} */
 		const refused = [];
-		const ids = /** @type {Fields[]} */ (calls).map(({ body, content_type: contentType, order_key: key, delay_ms: delay, ...rest }) => {
-			const options = Object.fromEntries(Object.entries({ ...rest, key, delay }).map(([name, value]) => [`covey-${name}`, value]));
+		const ids = /** @type {Fields[]} */ (calls).map(({ content_type: contentType, order_key: key, delay_ms: delay, group, priority, dedup, replace }, i) => {
+			const options = Object.fromEntries(Object.entries({ group, priority, dedup, replace, key, delay }).filter(([, value]) => value !== undefined)
+				.map(([name, value]) => [`covey-${name}`, value]));
 			try {
-				return this.#accept('submit', target, { body: Buffer.from(body, 'base64'), contentType, options: { ...attributes, ...options } }).id;
+				return this.#accept('submit', target, { body: payloads[i], contentType, options: { ...attributes, ...options } }).id;
 			} catch (err) {
 				refused.push({ reason: /** @type {Error} */ (err).message });
 				return '';

@@ -1,13 +1,15 @@
 // Serves the SDK's operations outside a function, by turning each into a request to the HTTP API.
 'use strict';
 
-const { checkAttributes, platformError, statusError, submission } = require('./calls.js');
+const { checkAttributes, pack, packedType, platformError, statusError, submission, unpack } = require('./calls.js');
+const { Merger, refusedWhole } = require('./merge.js');
 const { find } = require('./settings.js');
-const { Transport, newID, quick, slow } = require('./transport.js');
+const { Transport, errorOf, newID, newIDs, quick, slow } = require('./transport.js');
 
 /**
  * @typedef {import('./transport.js').Request} Request
  * @typedef {Record<string, any>} Fields
+ * @typedef {{ transport: Transport, merger: Merger }} Cluster
  * @typedef {{ body: Buffer, contentType?: string, attributes?: [string, string][] }} Reply
  * @typedef {{ contentType?: string, attributes?: [string, string][], signal?: AbortSignal }} Extras
  */
@@ -19,18 +21,21 @@ const optionHeaders = new Map([
 // What a header carries unchanged.
 const headerName = /^[a-z0-9-]+$/;
 const headerValue = /^(?! )[^\p{Cc}\p{Cs}]*(?<! )$/u;
+/** @type {Record<string, string>} */
+const none = Object.freeze({});
+const empty = Buffer.alloc(0);
 
 /**
- * Clients with equal settings share their connections, and what they know about the nodes.
- * @type {Map<string, Transport>}
+ * Clients with equal settings share their connections, their requests, and what they know about the nodes.
+ * @type {Map<string, Cluster>}
  */
-const transports = new Map();
+const clusters = new Map();
 
 /** An app of a cluster. It reads its settings when it is first used, so that a module can create it and a test can fake it. */
 class Remote {
 	#given;
-	/** @type {Transport | undefined} */
-	#transport;
+	/** @type {Cluster | undefined} */
+	#cluster;
 
 	/** @param {import('./settings.js').Given} given */
 	constructor(given) {
@@ -42,7 +47,7 @@ class Remote {
 		if (op === 'progress') {
 			throw new Error('only a handler can report progress; in a test, see fakeCluster');
 		}
-		if (this.#transport === undefined) {
+		if (this.#cluster === undefined) {
 			let settings;
 			try {
 				settings = find(this.#given);
@@ -50,11 +55,16 @@ class Remote {
 				throw platformError('NotConfigured', `${op} ${target}: ${/** @type {Error} */ (err).message}`);
 			}
 			const key = JSON.stringify(settings);
-			this.#transport = transports.get(key) ?? new Transport(settings);
-			transports.set(key, this.#transport);
+			this.#cluster = clusters.get(key) ?? { transport: new Transport(settings), merger: new Merger() };
+			clusters.set(key, this.#cluster);
 		}
 		// The caller may change its buffer while a request still has it, as an upload does.
-		return new Operation(this.#transport, this.#given.app || process.env.COVEY_APP || 'default', target, Buffer.from(body), extras).run(op);
+		const operation = new Operation(this.#cluster.transport, this.#given.app || process.env.COVEY_APP || 'default', target, Buffer.from(body), extras);
+		if (op !== 'submit') {
+			return operation.run(op);
+		}
+		checkAttributes(operation.attributes);
+		return withID(await this.#cluster.merger.submit(operation));
 	}
 }
 
@@ -67,14 +77,31 @@ class Operation {
 	 * @param {Extras} extras
 	 */
 	constructor(transport, app, target, body, { contentType = '', attributes = [], signal }) {
-		const { 'covey-app': otherApp, ...options } = Object.fromEntries(attributes);
-		this.perform = (/** @type {Request} */ request) => transport.perform(request, signal);
-		this.app = otherApp || app;
+		this.transport = transport;
+		this.signal = signal;
+		this.app = app;
 		this.target = target;
 		this.body = body;
 		this.contentType = contentType;
-		this.options = options;
-		this.attributes = Object.fromEntries(Object.entries(options).filter(([name]) => !optionHeaders.has(name)));
+		/** @type {Record<string, string>} */
+		this.options = {};
+		/** @type {Record<string, string>} */
+		this.attributes = none;
+		for (const [name, value] of attributes) {
+			if (name === 'covey-app') {
+				this.app = value || app;
+				continue;
+			}
+			this.options[name] = value;
+			if (!optionHeaders.has(name)) {
+				this.attributes = { ...this.attributes, [name]: value };
+			}
+		}
+	}
+
+	/** @param {Request} request */
+	perform(request) {
+		return this.transport.perform(request, this.signal);
 	}
 
 	/** @type {(op: string) => Promise<Reply>} */
@@ -83,16 +110,14 @@ class Operation {
 		switch (op) {
 		case 'invoke':
 			return this.invoke();
-		case 'submit':
-			return withID(await this.submit());
 		case 'submit-all':
-			return withJSON(await this.submitTogether(document()));
+			return withJSON(await this.submitAll(...unpack(this.body)));
 		case 'send':
 			return withID(await this.send());
 		case 'status':
-			return this.watch('invocations');
+			return this.status();
 		case 'group':
-			return this.watch('groups');
+			return this.watch('groups', {});
 		case 'result':
 			return withContent(await this.perform({ method: 'GET', path: this.path(['invocations', this.target, 'result']), repeat: 'reads', seconds: slow }));
 		case 'cancel':
@@ -156,42 +181,96 @@ class Operation {
 	}
 
 	/** @returns {Promise<string>} */
-	async submit() {
-		checkAttributes(this.attributes);
+	async submitAlone() {
 		const options = Object.entries(this.options);
 		if (Object.keys(this.attributes).every((name) => headerName.test(name)) && options.every(([, value]) => headerValue.test(value))) {
 			const headers = Object.fromEntries(options.map(([name, value]) => [optionHeaders.get(name) ?? `X-Covey-Attribute-${name}`, value]));
 			return JSON.parse((await this.call({ ...headers, 'X-Covey-Async': 'true' }, { repeat: 'safe' })).body.toString()).id;
 		}
 		// The request for many calls is JSON, which holds any key. Some proxies also drop headers with underscores.
-		const answer = await this.submitTogether({ attributes: this.attributes, calls: [submission(this.body, this.contentType, this.options)] });
-		if (answer.refused) {
-			throw platformError('InvalidRequest', answer.refused[0].reason);
+		const [outcome] = await this.submitTogether([this]);
+		if (outcome instanceof Error) {
+			throw outcome;
 		}
-		return answer.ids[0];
+		return outcome;
 	}
 
-	/** @type {(request: Fields) => Promise<Fields>} */
-	async submitTogether(request) {
+	/**
+	 * Stores the calls of operations with this one's target, and resolves to the ID or the error of each.
+	 * @type {(operations: Operation[]) => Promise<(string | Error)[]>}
+	 */
+	async submitTogether(operations) {
+		const calls = operations.map(({ body, contentType, options, attributes }) => {
+			const call = submission(body, contentType, options);
+			return attributes === none ? call : { ...call, attributes };
+		});
+		const { ids, refused = [] } = await this.submitPacked({ calls }, operations.map(({ body }) => body));
+		let next = 0; // The refusals are in the order of the calls.
+		return /** @type {string[]} */ (ids).map((id) => id || errorOf({ code: refused[next].code, detail: refused[next++].reason, resend: 'no' }));
+	}
+
+	/** @type {(head: Fields, payloads: Buffer[]) => Promise<Fields>} */
+	async submitAll(head, payloads) {
+		try {
+			return await this.submitPacked(head, payloads);
+		} catch (err) {
+			if (!refusedWhole(err)) {
+				throw err;
+			}
+		}
+		// The node may be of an earlier release.
+		const calls = payloads.map((body, i) => ({ ...head.calls[i], size: undefined, body: body.toString('base64') }));
+		return this.store({ ...head, calls }, 'application/json', (request) => Buffer.from(JSON.stringify(request)));
+	}
+
+	/** @type {(head: Fields, payloads: Buffer[]) => Promise<Fields>} */
+	submitPacked(head, payloads) {
+		return this.store(head, packedType, (request) => pack(request, payloads));
+	}
+
+	/**
+	 * Gives a request's calls their IDs, and adds those to the answer, with "" for a refused call.
+	 * @type {(request: Fields, contentType: string, encode: (request: Fields) => Buffer) => Promise<Fields>}
+	 */
+	async store(request, contentType, encode) {
 		const [name, qualifier] = cut(this.target, ':');
-		const calls = /** @type {Fields[]} */ (request.calls).map((call) => ({ ...call, id: newID() }));
-		const answer = await this.post(['functions', this.name(name), 'submissions'], { ...request, key: newID(), qualifier, calls }, { repeat: 'safe' });
+		const path = this.path(['functions', this.name(name), 'submissions']);
+		const ids = newIDs(request.calls.length);
+		ids.forEach((id, i) => {
+			request.calls[i].id = id;
+		});
+		const body = encode({ ...request, key: newID(), qualifier });
+		// An older node refuses the repeat of what a newer one has stored.
+		const response = await this.perform({ method: 'POST', path, headers: { 'Content-Type': contentType }, body, repeat: 'publishes' });
+		const answer = JSON.parse(response.body.toString());
 		const changed = new Map([...answer.refused ?? [], ...answer.duplicates ?? []].map((call) => [call.id, call.original ?? '']));
-		return { ...answer, ids: calls.map(({ id }) => changed.get(id) ?? id) };
+		return { ...answer, ids: changed.size === 0 ? ids : ids.map((id) => changed.get(id) ?? id) };
 	}
 
 	/** @returns {Promise<string>} */
 	async send() {
 		const [kind, name] = cut(this.target, '/');
-		const { body: bytes, order_key: key, ...rest } = submission(this.body, this.contentType, this.options);
-		const events = [{ ...rest, bytes, key, attributes: this.attributes }];
+		const { order_key: key, ...rest } = submission(this.body, this.contentType, this.options);
+		const events = [{ ...rest, size: undefined, bytes: this.body.toString('base64'), key, attributes: this.attributes }];
 		return (await this.post(['sources', kind, this.name(name), 'events', 'batch'], { events }, { repeat: 'publishes' })).items[0].id;
 	}
 
-	/** @type {(collection: string) => Promise<Reply>} */
-	watch(collection) {
+	/** @returns {Promise<Reply>} */
+	async status() {
+		try {
+			return await this.watch('invocations', { response: Number(this.options['covey-wait']) > 0 });
+		} catch (err) {
+			if (!refusedWhole(err)) {
+				throw err;
+			}
+		}
+		return this.watch('invocations', {}); // The node may be of an earlier build.
+	}
+
+	/** @type {(collection: string, query: Fields) => Promise<Reply>} */
+	watch(collection, query) {
 		const wait = Number(this.options['covey-wait'] ?? 0);
-		const path = this.path([collection, this.target], { wait: wait && `${wait}ms` });
+		const path = this.path([collection, this.target], { ...query, wait: wait && `${wait}ms` });
 		return this.perform({ method: 'GET', path, repeat: 'reads', seconds: quick + wait / 1000, lane: wait ? 'wait' : 'quick' });
 	}
 
@@ -220,7 +299,7 @@ function cut(text, separator) {
 }
 
 /** @type {(id: string) => Reply} */
-const withID = (id) => ({ body: Buffer.alloc(0), attributes: [['covey-id', id]] });
+const withID = (id) => ({ body: empty, attributes: [['covey-id', id]] });
 /** @type {(value: unknown) => Reply} */
 const withJSON = (value) => ({ body: Buffer.from(JSON.stringify(value)) });
 /** @type {(response: import('./endpoint.js').Response) => Reply} */

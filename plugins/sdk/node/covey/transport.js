@@ -2,7 +2,7 @@
 // The rules are those of Go's client, in node/client/send.go.
 'use strict';
 
-const { randomBytes } = require('node:crypto');
+const { randomFillSync } = require('node:crypto');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { functionError, platformError } = require('./calls.js');
 const { Endpoint, Untrusted, confirmAbove } = require('./endpoint.js');
@@ -41,13 +41,36 @@ const errorTypes = {
 	unauthenticated: 'AccessDenied', denied: 'AccessDenied', tls_required: 'AccessDenied', too_large: 'TooLarge', limit: 'QuotaExceeded', timeout: 'Timeout',
 };
 
+const digits = '0123456789ABCDEFGHJKMNPQRSTVWXYZ';
+// Random bytes are drawn in advance, because each draw costs as much as a whole ID.
+const random = { bytes: Buffer.alloc(4096), used: 4096 };
+
 /**
  * Returns a ULID.
  * @returns {string}
  */
 function newID() {
-	const number = BigInt(Date.now()) << 80n | BigInt(`0x${randomBytes(10).toString('hex')}`);
-	return number.toString(32).padStart(26, '0').replace(/./g, (digit) => '0123456789ABCDEFGHJKMNPQRSTVWXYZ'[parseInt(digit, 32)]);
+	if (random.used === random.bytes.length) {
+		randomFillSync(random.bytes);
+		random.used = 0;
+	}
+	let id = '';
+	for (let time = Date.now(); id.length < 10; time = Math.floor(time / 32)) {
+		id = digits[time % 32] + id;
+	}
+	while (id.length < 26) {
+		id += digits[random.bytes[random.used++] % 32];
+	}
+	return id;
+}
+
+/**
+ * Returns up to 1,024 ULIDs that sort in their order.
+ * @type {(count: number) => string[]}
+ */
+function newIDs(count) {
+	const first = newID().slice(0, -2);
+	return Array.from({ length: count }, (_, i) => first + digits[i >> 5] + digits[i % 32]);
 }
 
 /** The nodes of one cluster. */
@@ -232,4 +255,4 @@ function errorOf({ code, detail, resend, retryAfterMs, error, unhandled }) {
 	return platformError(errorTypes[code] ?? code, detail);
 }
 
-module.exports = { Transport, newID, quick, slow };
+module.exports = { Transport, errorOf, newID, newIDs, quick, slow };

@@ -6,7 +6,7 @@ import json
 import os
 import re
 import time
-from base64 import b64encode
+from base64 import b64decode
 
 from ._errors import Cancelled, Error, NotFound, NotStarted, Timeout
 from ._host import Reply, encode
@@ -23,7 +23,8 @@ if TYPE_CHECKING:
     Fields = dict[str, Any]
 
 # The limits of one request with many calls.
-_MAX_CALLS, _MAX_BODY, _MAX_BYTES = 256, 32 << 10, 256 << 10
+MAX_CALLS, MAX_BODY, MAX_BYTES = 256, 32 << 10, 256 << 10
+PACKED_TYPE = "application/vnd.covey.submissions"
 # In seconds: the longest wait that a node serves, and the time that its answer may take.
 _MAX_WAIT, _ANSWER_TIME = 30.0, 1.0
 _ENDED = ("succeeded", "failed", "cancelled")
@@ -80,12 +81,12 @@ class Client(Operations):
         refusals = []
         try:
             for batch in _batches(calls):
-                if len(batch[0].body) > _MAX_BODY:
+                if len(batch[0].body) > MAX_BODY:
                     reply = yield "submit", name, batch[0].body, batch[0].content_type, batch[0].options(attributes)
                     ids.append(reply.attributes["covey-id"])
                     continue
                 request = {"attributes": dict(_options(attributes)), "calls": [call.fields() for call in batch]}
-                answer = (yield "submit-all", name, json.dumps(request).encode(), "application/json", ()).json()
+                answer = (yield "submit-all", name, pack(request, [call.body for call in batch]), PACKED_TYPE, ()).json()
                 ids += [id_ or None for id_ in answer["ids"]]
                 refusals += answer.get("refused", ())
             if refusals:
@@ -116,7 +117,10 @@ class Client(Operations):
             raise Cancelled(f"the call was replaced by {call['replaced_by']}" if call.get("replaced_by") else "the call was cancelled")
         if call["status"] == "failed":
             raise _failure(call)
-        reply = yield "result", id, b"", "", _options(None, app=app)
+        if "response" in call:
+            reply = Reply(b64decode(call["response"]), call.get("content_type", ""))
+        else:
+            reply = yield "result", id, b"", "", _options(None, app=app)
         if call.get("started_execution"):
             raise Error("InvalidRequest", f"the function is durable, so the call has only started {reply.text()}", platform=True)
         if call.get("http_status", 0) >= 300:
@@ -292,8 +296,10 @@ class _Submission:
 
 
 def submission(body: bytes, content_type: str, options: Mapping[str, str]) -> Fields:
-    """Return a call as the JSON of a request with many, given the options of its own request."""
-    fields: Fields = {"body": b64encode(body).decode(), "content_type": content_type}
+    """Describe a call for the first line of a packed request, given the options of its own request."""
+    fields: Fields = {"size": len(body), "content_type": content_type}
+    if not options:
+        return fields
     for field, option in ("group", "group"), ("priority", "priority"), ("order_key", "key"), ("dedup", "dedup"):
         if "covey-" + option in options:
             fields[field] = options["covey-" + option]
@@ -304,14 +310,29 @@ def submission(body: bytes, content_type: str, options: Mapping[str, str]) -> Fi
     return fields
 
 
+def pack(head: Fields, payloads: Iterable[bytes]) -> bytes:
+    """Return a request with many calls: a line of JSON, and then their payloads."""
+    return b"".join([json.dumps(head, separators=(",", ":")).encode(), b"\n", *payloads])
+
+
+def unpack(body: bytes) -> tuple[Fields, list[bytes]]:
+    """Return the first line of a packed request, and each call's payload."""
+    at = body.index(b"\n") + 1
+    head, payloads = json.loads(body[:at]), []
+    for call in head["calls"]:
+        payloads.append(body[at : at + call["size"]])
+        at += call["size"]
+    return head, payloads
+
+
 def _batches(calls: list[_Submission]) -> Iterator[list[_Submission]]:
     """Split calls into requests, in order. A large call is alone in its list."""
     batch: list[_Submission] = []
     size = 0
     for call in calls:
         # Keys count too, so that the request's JSON stays within its own limit.
-        cost = _MAX_BYTES if len(call.body) > _MAX_BODY else len(call.body) + sum(len(value) for _, value in call._options) + 1
-        if batch and (len(batch) == _MAX_CALLS or size + cost > _MAX_BYTES):
+        cost = MAX_BYTES if len(call.body) > MAX_BODY else len(call.body) + sum(len(value) for _, value in call._options) + 1
+        if batch and (len(batch) == MAX_CALLS or size + cost > MAX_BYTES):
             yield batch
             batch, size = [], 0
         batch.append(call)

@@ -11,14 +11,13 @@ import json
 import threading
 import traceback
 import unicodedata
-from base64 import b64decode
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timezone
 from typing import Any
 
 from . import _host
-from ._calls import check_attributes
+from ._calls import check_attributes, unpack
 from ._context import Context, _current
 from ._errors import Error, NotFound
 from ._host import Reply, encode
@@ -184,9 +183,10 @@ class Cluster:
         self._need("submit", target)
         names = {"order_key": "key", "delay_ms": "delay"}
         ids, refused = [], []
-        together = request.json()
-        for fields in together["calls"]:
-            body, content_type = b64decode(fields.pop("body")), fields.pop("content_type")
+        together, payloads = unpack(request)
+        for fields, body in zip(together["calls"], payloads):
+            del fields["size"]
+            content_type = fields.pop("content_type")
             options = {**together["attributes"], **{"covey-" + names.get(name, name): value for name, value in fields.items()}}
             try:
                 ids.append(self._accept("submit", target, Reply(body, content_type, options)).id)

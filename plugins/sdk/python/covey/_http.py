@@ -73,14 +73,14 @@ class Background:
         self.shared: dict[Any, Any] = {}
         """What else belongs to the loop."""
         # Unlike epoll, poll keeps no state in the kernel that a fork would share.
-        self._loop = asyncio.SelectorEventLoop(getattr(selectors, "PollSelector", selectors.SelectSelector)())
+        self.loop = asyncio.SelectorEventLoop(getattr(selectors, "PollSelector", selectors.SelectSelector)())
         self._session: Any = None
 
     def _serve(self) -> None:
-        self._loop.run_forever()
+        self.loop.run_forever()
 
     def run(self, work: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
-        return asyncio.run_coroutine_threadsafe(work, self._loop)
+        return asyncio.run_coroutine_threadsafe(work, self.loop)
 
     async def send(self, exchange: Exchange) -> Response:
         """Return the whole response, or raise Broken. The caller limits the time."""
@@ -118,7 +118,7 @@ def background() -> Background:
         if found is new:
             threading.Thread(target=new._serve, name="covey", daemon=True).start()
         else:
-            new._loop.close()
+            new.loop.close()
     return found
 
 

@@ -7,16 +7,18 @@ import concurrent.futures
 import json
 import os
 import re
+from base64 import b64encode
 from collections.abc import Sequence
 from typing import Any
 from urllib.parse import parse_qsl, quote, urlencode
 
 from . import _settings
-from ._calls import check_attributes, status_error, submission
+from ._calls import PACKED_TYPE, check_attributes, pack, status_error, submission, unpack
 from ._errors import Error, Timeout
 from ._host import Reply
 from ._http import CONFIRM_ABOVE, background
-from ._transport import QUICK, SLOW, Request, Transport, new_id
+from ._merge import merger, refused_whole
+from ._transport import QUICK, SLOW, Request, Transport, error_of, new_id, new_ids
 
 Options = Sequence[tuple[str, str]]
 
@@ -56,7 +58,11 @@ class Remote:
         if self._settings is None:
             self._settings = _settings.find(*self._given)
         app = self._app or os.environ.get("COVEY_APP") or "default"
-        return background().run(_Operation(self._settings, app, op, target, bytes(body), content_type, dict(options)).run())
+        operation = _Operation(self._settings, app, op, target, bytes(body), content_type, dict(options))
+        if op != "submit":
+            return background().run(operation.run())
+        check_attributes(operation.attributes)
+        return merger().submit((self._settings, operation.app, target), operation)
 
 
 _default = Remote()
@@ -72,6 +78,7 @@ class _Operation:
         self.settings, self.op, self.target, self.body, self.content_type, self.options = settings, op, target, body, content_type, options
         self.app = options.pop("covey-app", app)
         self.timeout = options.pop("covey-timeout", None)
+        self.attributes = {name: value for name, value in options.items() if name not in _HEADERS}
 
     async def run(self) -> Reply:
         serve = getattr(self, "_" + self.op.replace("-", "_"), self._item)
@@ -111,9 +118,6 @@ class _Operation:
         name, _, qualifier = self.target.partition(":")
         return self._name(name), qualifier
 
-    def _attributes(self) -> dict[str, str]:
-        return {name: value for name, value in self.options.items() if name not in _HEADERS}
-
     def _call_request(self, headers: dict[str, str], repeat: str, seconds: int, lane: str) -> Request:
         name, qualifier = self._function()
         if self.content_type:
@@ -126,44 +130,73 @@ class _Operation:
             raise status_error(response.status, response.body)
         return Reply(response.body, response.headers.get("content-type", ""))
 
-    async def _submit(self) -> Reply:
-        attributes = self._attributes()
-        check_attributes(attributes)
-        if all(map(_HEADER_NAME.fullmatch, attributes)) and all(map(_HEADER_VALUE.fullmatch, self.options.values())):
+    async def submit_alone(self) -> str:
+        if all(map(_HEADER_NAME.fullmatch, self.attributes)) and all(map(_HEADER_VALUE.fullmatch, self.options.values())):
             headers = {_HEADERS.get(name, "X-Covey-Attribute-" + name): value for name, value in self.options.items()}
             response = await self._perform(self._call_request({**headers, "X-Covey-Async": "true"}, "safe", QUICK, "quick"))
-            return Reply(b"", "", {"covey-id": json.loads(response.body)["id"]})
+            return json.loads(response.body)["id"]
         # The request for many calls is JSON, which holds any key. Some proxies also drop headers with underscores.
-        call = submission(self.body, self.content_type or "application/octet-stream", self.options)
-        answer = await self._submit_together({"attributes": attributes, "calls": [call]})
-        if "refused" in answer:
-            raise _invalid(answer["refused"][0]["reason"])
-        return Reply(b"", "", {"covey-id": answer["ids"][0]})
+        (outcome,) = await self.submit_together([self])
+        if isinstance(outcome, Error):
+            raise outcome
+        return outcome
+
+    async def submit_together(self, operations: Sequence[Any]) -> list[str | Error]:
+        """Store the calls of operations with this one's target, and return the id or the error of each."""
+        calls = [submission(one.body, one.content_type, one.options) for one in operations]
+        for call, one in zip(calls, operations):
+            if one.attributes:
+                call["attributes"] = one.attributes
+        answer = await self._store({"calls": calls}, [one.body for one in operations])
+        errors = (error_of({"code": call["code"], "detail": call["reason"], "resend": "no"}) for call in answer.get("refused", ()))
+        return [id_ or next(errors) for id_ in answer["ids"]]
 
     async def _submit_all(self) -> Reply:
-        return Reply(json.dumps(await self._submit_together(json.loads(self.body))).encode())
+        request, payloads = unpack(self.body)
+        try:
+            answer = await self._store(request, payloads)
+        except Error as err:
+            if not refused_whole(err):
+                raise
+            for call, payload in zip(request["calls"], payloads):  # The node may be of an earlier release.
+                del call["size"]
+                call["body"] = b64encode(payload).decode()
+            answer = await self._store(request, None)
+        return Reply(json.dumps(answer).encode())
 
-    async def _submit_together(self, request: dict[str, Any]) -> Any:
+    async def _store(self, request: dict[str, Any], payloads: list[bytes] | None) -> Any:
+        """Give a request's calls their ids, and add those to the answer, with "" for a refused call. Without payloads, it is not packed."""
         name, qualifier = self._function()
-        calls = [{**call, "id": new_id()} for call in request["calls"]]
-        answer = await self._json(self._path("functions", name, "submissions"), {**request, "key": new_id(), "qualifier": qualifier, "calls": calls})
+        ids = new_ids(len(request["calls"]))
+        for call, id_ in zip(request["calls"], ids):
+            call["id"] = id_
+        headers = {"Content-Type": "application/json" if payloads is None else PACKED_TYPE}
+        body = pack({**request, "key": new_id(), "qualifier": qualifier}, payloads or ())
+        # An older node refuses the repeat of what a newer one has stored.
+        answer = json.loads((await self._perform(Request("POST", self._path("functions", name, "submissions"), body, headers, "publishes"))).body)
         changed = {call["id"]: call.get("original", "") for call in answer.get("refused", []) + answer.get("duplicates", [])}
-        return {**answer, "ids": [changed.get(call["id"], call["id"]) for call in calls]}
+        return {**answer, "ids": [changed.get(id_, id_) for id_ in ids]}
 
     async def _send(self) -> Reply:
         kind, _, name = self.target.partition("/")
         event = submission(self.body, self.content_type, self.options)
-        event.update(bytes=event.pop("body"), key=event.pop("order_key", ""), attributes=self._attributes())
+        del event["size"]
+        event.update(bytes=b64encode(self.body).decode(), key=event.pop("order_key", ""), attributes=self.attributes)
         answer = await self._json(self._path("sources", kind, self._name(name), "events", "batch"), {"events": [event]}, "publishes")
         return Reply(b"", "", {"covey-id": answer["items"][0]["id"]})
 
-    async def _watch(self, collection: str) -> Reply:
+    async def _watch(self, collection: str, response: str = "") -> Reply:
         wait = int(self.options.get("covey-wait", 0))
-        path = self._path(collection, self.target, wait=wait and f"{wait}ms")
+        path = self._path(collection, self.target, wait=wait and f"{wait}ms", response=wait and response)
         return Reply((await self._perform(Request("GET", path, seconds=QUICK + wait // 1000, lane="wait" if wait else "quick"))).body)
 
     async def _status(self) -> Reply:
-        return await self._watch("invocations")
+        try:
+            return await self._watch("invocations", response="true")
+        except Error as err:
+            if err.type != "InvalidRequest":
+                raise
+        return await self._watch("invocations")  # The node may be of an earlier build.
 
     async def _group(self) -> Reply:
         return await self._watch("groups")

@@ -42,10 +42,19 @@ _ERROR_TYPES = {
 }
 
 
+_DIGIT_PAIRS = ["".join(pair) for pair in itertools.product("0123456789ABCDEFGHJKMNPQRSTVWXYZ", repeat=2)]
+
+
 def new_id() -> str:
     """Return a ULID."""
     number = time.time_ns() // 1_000_000 << 80 | int.from_bytes(os.urandom(10), "big")
-    return "".join("0123456789ABCDEFGHJKMNPQRSTVWXYZ"[number >> shift & 31] for shift in range(125, -1, -5))
+    return "".join([_DIGIT_PAIRS[number >> shift & 1023] for shift in range(120, -1, -10)])
+
+
+def new_ids(count: int) -> list[str]:
+    """Return up to 1,024 ULIDs that sort in their order."""
+    first = new_id()[:-2]
+    return [first + last for last in _DIGIT_PAIRS[:count]]
 
 
 @dataclass
@@ -126,7 +135,7 @@ class Transport:
         settled = problem["resend"] == "no" and problem["code"] != "not_idempotent" and request.repeat != "publishes"
         if lost and not settled:
             raise Error("OutcomeUnknown", f"request {request.id} may have taken effect: {lost}", platform=True)
-        raise _error_of(problem)
+        raise error_of(problem)
 
     def _pick(self, tried: list[_Node]) -> _Node:
         """Take turns among the nodes that work. Failing that, return the one that has failed longest ago."""
@@ -231,7 +240,8 @@ def _problem_of(response: Response, base: str, request: Request) -> dict[str, An
     }
 
 
-def _error_of(problem: dict[str, Any]) -> Error:
+def error_of(problem: dict[str, Any]) -> Error:
+    """Return the Error that a function would get for an error document."""
     code, detail = problem["code"], problem["detail"]
     if problem.get("error"):
         return function_error(problem["error"], unhandled=problem["unhandled"])

@@ -47,7 +47,10 @@ function plain(value: unknown): unknown {
 	return value ?? null;
 }
 
-export async function inside(step: Step) {
+export async function inside(step: Step): Promise<Fields> {
+	if (step.op === 'together') {
+		return { value: await Promise.all((step.args as Step[]).map(inside)) };
+	}
 	try {
 		const options = optionsOf(step.options ?? {});
 		const subject = step.on ? (covey as unknown as Methods)[step.on](step.on === 'select' ? options : step.name) : covey;

@@ -52,6 +52,9 @@ def failure(err):
 
 
 def inside(step, context=None):
+    if step["op"] == "together":
+        with concurrent.futures.ThreadPoolExecutor(64) as threads:
+            return {"value": list(threads.map(inside, step["args"]))}
     try:
         value = method_of(step)()
         return {"value": plain(list(value) if step["op"] == "list" else value)}
@@ -60,6 +63,8 @@ def inside(step, context=None):
 
 
 async def awaited(step):
+    if step["op"] == "together":
+        return {"value": await asyncio.gather(*map(awaited, step["args"]))}
     try:
         value = method_of(step, lambda name: "await_" if name == "wait" else "a" + name)()
         return {"value": plain([item async for item in value] if step["op"] == "list" else await value)}

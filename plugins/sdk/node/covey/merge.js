@@ -1,0 +1,160 @@
+// Lets the submissions that arrive during a request to their function share the next one. See docs/adr/0150-merged-submissions.md.
+'use strict';
+
+// A test's fake timers replace only the global ones.
+const { clearTimeout, setImmediate, setTimeout } = require('node:timers');
+const { maxBody, maxBytes, maxCalls } = require('./calls.js');
+const { CoveyError } = require('./errors.js');
+
+/**
+ * @typedef {{
+ *   app: string, target: string, body: Buffer, options: Record<string, string>,
+ *   submitAlone(): Promise<string>, submitTogether(all: any[]): Promise<(string | Error)[]>,
+ * }} Operation
+ * @typedef {{ operation: Operation, cost: number, keys: string[], resolve: (id: string) => void, reject: (err: unknown) => void }} Call
+ */
+
+// The longest that a submission waits for the request before it, which may be far away or stuck.
+const lingerMs = 5;
+// How long a function's calls go alone after a node has refused them together. It may be of an earlier release, or the function may be durable.
+const unmergedMs = 10_000;
+// About what a call takes in its request's transaction, besides its payload and its options.
+const fieldBytes = 512;
+
+/**
+ * Reports whether a node has stored none of a request's calls, although it might take them in another form.
+ * @param {unknown} err
+ */
+const refusedWhole = (err) => err instanceof CoveyError && ['InvalidRequest', 'TooLarge', 'QuotaExceeded'].includes(err.type);
+
+/** The submissions to one cluster. */
+class Merger {
+	/** @type {Map<string, Line>} */
+	#lines = new Map();
+
+	/**
+	 * Resolves to the call's ID once it is stored.
+	 * @type {(operation: Operation) => Promise<string>}
+	 */
+	submit(operation) {
+		const name = `${operation.app}/${operation.target}`;
+		const line = this.#lines.get(name) ?? new Line(() => this.#lines.delete(name));
+		this.#lines.set(name, line);
+		const { body, options } = operation;
+		let cost = fieldBytes + body.length;
+		for (const option in options) {
+			cost += option.length + options[option].length;
+		}
+		const keys = [options['covey-key'], options['covey-dedup']].filter(Boolean);
+		return new Promise((resolve, reject) => line.add({ operation, cost: body.length > maxBody ? Infinity : cost, keys, resolve, reject }));
+	}
+}
+
+/** The submissions of one function, in their order. */
+class Line {
+	#forget;
+	/** @type {Call[]} */
+	#waiting = [];
+	/** The ordering keys and idempotency keys in flight. A later call with one of them could overtake. */
+	#held = new Set();
+	/**
+	 * The request for which further calls wait.
+	 * @type {Call[] | undefined}
+	 */
+	#latest;
+	#inFlight = 0;
+	#isScheduled = false;
+	/** @type {NodeJS.Timeout | undefined} */
+	#timer;
+	#unmergedUntil = 0;
+
+	/** @param {() => void} forget Is called once the line is idle. */
+	constructor(forget) {
+		this.#forget = forget;
+	}
+
+	/** @param {Call} call */
+	add(call) {
+		this.#waiting.push(call);
+		this.#schedule();
+	}
+
+	// This lets the present turn of the event loop end, so that the callers whom an answer has woken can join.
+	#schedule() {
+		if (!this.#isScheduled) {
+			this.#isScheduled = true;
+			setImmediate(() => {
+				this.#isScheduled = false;
+				this.#flush(this.#latest === undefined);
+			});
+		}
+	}
+
+	/** @param {boolean} all Also sends the calls that do not fill a request. */
+	#flush(all) {
+		const merges = performance.now() >= this.#unmergedUntil;
+		let first = 0;
+		while (first < this.#waiting.length) {
+			const end = this.#endOfRequest(first, merges ? maxCalls : 1);
+			const mayGrow = merges && end === this.#waiting.length && this.#waiting[first].cost < maxBytes;
+			if (end === first || (mayGrow && !all)) {
+				break;
+			}
+			this.#send(this.#waiting.slice(first, end));
+			first = end;
+		}
+		this.#waiting.splice(0, first);
+		if (this.#waiting.length > 0 && !all) {
+			this.#timer ??= setTimeout(() => this.#flush(true), lingerMs);
+		} else {
+			clearTimeout(this.#timer);
+			this.#timer = undefined;
+		}
+		if (merges && this.#inFlight === 0 && !this.#isScheduled) {
+			this.#forget();
+		}
+	}
+
+	/** @type {(first: number, limit: number) => number} */
+	#endOfRequest(first, limit) {
+		let end = first;
+		for (let bytes = 0; end < this.#waiting.length && end - first < limit; end++) {
+			const { cost, keys } = this.#waiting[end];
+			bytes += cost;
+			if ((end > first && bytes > maxBytes) || keys.some((key) => this.#held.has(key))) {
+				break;
+			}
+		}
+		return end;
+	}
+
+	/** @param {Call[]} calls */
+	async #send(calls) {
+		const keys = calls.flatMap((call) => call.keys);
+		keys.forEach((key) => this.#held.add(key));
+		this.#inFlight++;
+		const [{ operation, cost }] = calls;
+		if (cost < maxBytes) { // Nobody waits for an upload.
+			this.#latest = calls;
+		}
+		try {
+			const outcomes = calls.length === 1 ? [await operation.submitAlone()] : await operation.submitTogether(calls.map((call) => call.operation));
+			outcomes.forEach((outcome, i) => typeof outcome === 'string' ? calls[i].resolve(outcome) : calls[i].reject(outcome));
+		} catch (err) {
+			if (calls.length > 1 && refusedWhole(err)) {
+				this.#unmergedUntil = performance.now() + unmergedMs;
+				this.#waiting.unshift(...calls);
+			} else {
+				calls.forEach((call, i) => call.reject(i > 0 && err instanceof CoveyError ? new CoveyError(err.type, err.message, { ...err }) : err));
+			}
+		}
+		keys.forEach((key) => this.#held.delete(key));
+		this.#inFlight--;
+		if (this.#latest === calls) {
+			this.#latest = undefined;
+		}
+		this.#schedule();
+	}
+}
+
+module.exports = { Merger, refusedWhole };
