@@ -38,6 +38,29 @@ func TestExecutionReplaysItsStepsAfterAWait(t *testing.T) {
 	})
 }
 
+func TestAnExecutionOnOneNodeReadsOnlyItsOutcome(t *testing.T) {
+	simulate(t, func(f *fixture) {
+		f.Engine = f.worker
+		results := make(chan string)
+		go func() {
+			res, err := f.invoke("a", "1", false)
+			if err != nil {
+				results <- err.Error()
+				return
+			}
+			results <- string(res.Body)
+		}()
+		in := f.next(0)
+		for _, id := range []string{"a", "b", "c"} {
+			in.checkpoint(id+" STEP START", id+" STEP SUCCEED")
+		}
+		in.reply(succeeded)
+		f.equal(<-results, "42")
+		// The start, the invocation's beginning, the steps and the end; the head and the last record.
+		f.equal([]int32{f.broker.commits.Load(), f.broker.gets.Load(), f.broker.ranges.Load()}, "[6 2 0]")
+	})
+}
+
 func TestNameStartsNothingTwiceUntilItsRetentionHasPassed(t *testing.T) {
 	simulate(t, func(f *fixture) {
 		in := f.begin("a")

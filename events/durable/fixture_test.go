@@ -61,6 +61,17 @@ func (c control) Submit(ctx context.Context, command *clusterpb.Command) error {
 type flakyBroker struct {
 	*broker.Broker
 	mute, full, noRoom, overdrawn atomic.Bool
+	commits, gets, ranges         atomic.Int32
+}
+
+func (b *flakyBroker) Get(ctx context.Context, keyspace, key string) (*eventspb.Item, error) {
+	b.gets.Add(1)
+	return b.Broker.Get(ctx, keyspace, key)
+}
+
+func (b *flakyBroker) Range(ctx context.Context, req *eventspb.RangeRequest) (*eventspb.RangeResponse, error) {
+	b.ranges.Add(1)
+	return b.Broker.Range(ctx, req)
 }
 
 func (b *flakyBroker) room(context.Context, string, uint64) (func(), error) {
@@ -76,6 +87,7 @@ func (b *flakyBroker) Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.
 	if b.full.Load() && len(txn.Puts) > 0 && !events.Exempt(ctx) {
 		return nil, events.ErrQuota
 	}
+	b.commits.Add(1)
 	out, err := b.Broker.Commit(ctx, txn)
 	if err == nil && b.mute.Load() {
 		return nil, errdefs.ErrOutcomeUnknown

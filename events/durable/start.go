@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -131,7 +132,7 @@ func (e *Engine) start(ctx context.Context, v *state.Version, h *durablepb.Execu
 	if h.Parent != nil { // each level has more, or callers could take all the room that their calls need
 		room += uint64(h.Depth) * (room/plugins.MaxDepth + 1)
 	}
-	_, err = e.commit(ctx, allowed, c,
+	err = e.create(ctx, allowed, c,
 		atRevision(keyspace, namePrefix+h.Name, 0), atRevision(keyspace, sealKey(h.Version), 0),
 		&eventspb.Condition{Keyspace: openKeyspace(h.App), Test: &eventspb.Condition_Fewer{Fewer: room}})
 	refusal, refused := errors.AsType[*events.ConditionError](err)
@@ -148,6 +149,23 @@ func (e *Engine) start(ctx context.Context, v *state.Version, h *durablepb.Execu
 		}[min(uint(refusal.Index), 2)])
 	}
 	return c.head, true, err
+}
+
+// create commits a new execution and caches it, so that its first invocation needs no read on this node. That
+// invocation can be leased before the commit returns, and then waits for the slot.
+func (e *Engine) create(ctx context.Context, limit *timeLimit, c *change, conditions ...*eventspb.Condition) error {
+	ref := RefOf(c.head)
+	s, err := e.cache.acquire(ctx, ref)
+	if err != nil {
+		return err
+	}
+	defer e.cache.release(ref, s)
+	revision, err := e.commit(ctx, limit, c, conditions...)
+	if err == nil {
+		s.snapshot = c.snapshot
+		s.revision = revision
+	}
+	return err
 }
 
 // clip returns at most limit bytes of a text, as valid UTF-8.
@@ -176,12 +194,12 @@ func (e *Engine) await(ctx context.Context, head *durablepb.Execution, deadline 
 		ctx, cancel = context.WithDeadline(ctx, deadline)
 		defer cancel()
 	}
-	err := e.awaitEnd(ctx, head)
+	last, err := e.awaitEnd(ctx, head)
 	if hold := budget.From(ctx); err == nil && hold.Trusted() {
 		err = hold.Assign(budget.App, head.App)
 	}
 	if err == nil {
-		err = e.outcome(ctx, RefOf(head), res)
+		err = e.outcome(ctx, last, res)
 	}
 	class := errdefs.ErrOutcomeUnknown // only a call with the same name may be repeated
 	switch {
@@ -199,27 +217,51 @@ func (e *Engine) await(ctx context.Context, head *durablepb.Execution, deadline 
 	return errdefs.New(class, fmt.Sprintf("the execution goes on, but this call stopped waiting (%v); see `covey execution show %s %s`", err, head.Function, head.Name))
 }
 
-// awaitEnd follows an execution from version to version until it has ended.
-func (e *Engine) awaitEnd(ctx context.Context, head *durablepb.Execution) (err error) {
+// awaitEnd follows an execution from version to version until it has ended, and returns its head.
+func (e *Engine) awaitEnd(ctx context.Context, head *durablepb.Execution) (_ *durablepb.Execution, err error) {
 	for err == nil && head.EndMs == 0 {
 		if err = e.cfg.Broker.AwaitDelete(ctx, openKeyspace(head.App), openKey(head)); err == nil {
 			head, _, err = e.head(ctx, RefOf(head))
 		}
 	}
+	return head, err
+}
+
+func (e *Engine) outcome(ctx context.Context, head *durablepb.Execution, res *plugins.Result) error {
+	head, root, err := e.ending(ctx, head)
+	if err != nil {
+		return err
+	} else if head.Status == Succeeded {
+		res.Body, err = e.Payload(ctx, root.Result)
+		return err
+	}
+	why, err := e.Failure(ctx, root.Error)
+	res.FunctionError = functionError(head, why)
 	return err
 }
 
-func (e *Engine) outcome(ctx context.Context, ref Ref, res *plugins.Result) error {
+// ending returns the head and the first operation of an execution that has ended. The last record has that
+// operation, unless a chained call has ended later. Only then is the whole history read.
+func (e *Engine) ending(ctx context.Context, head *durablepb.Execution) (*durablepb.Execution, *durablepb.Operation, error) {
+	ref := RefOf(head)
+	item, err := e.cfg.Broker.Get(ctx, ref.keyspace(), ref.recordKey(head.Events, head.Entries))
+	if err != nil {
+		return nil, nil, err
+	}
+	last := &durablepb.Record{}
+	if err := decode(item, last); err != nil {
+		return nil, nil, err
+	}
+	for _, entry := range slices.Backward(last.Entries) {
+		if op := entry.Operation; op.GetType() == TypeExecution && op.Status == head.Status {
+			return head, op, nil
+		}
+	}
 	s, err := e.load(ctx, ref)
 	if err != nil {
-		return err
-	} else if s.head.Status == Succeeded {
-		res.Body, err = e.Payload(ctx, s.operations[0].Result)
-		return err
+		return nil, nil, err
 	}
-	why, err := e.Failure(ctx, s.operations[0].Error)
-	res.FunctionError = functionError(s.head, why)
-	return err
+	return s.head, s.operations[0], nil
 }
 
 // functionError describes an execution that has not succeeded. why may be nil.
