@@ -54,6 +54,17 @@ type Checkpoint struct {
 	IgnoresRevocation bool `json:"-"`
 }
 
+// NewCheckpoint returns an empty checkpoint of the SDK with the given User-Agent.
+func NewCheckpoint(agent string) *Checkpoint {
+	return &Checkpoint{IgnoresRevocation: strings.Contains(agent, "aws-sdk-js")}
+}
+
+// Receipt is the response to a [Checkpoint].
+type Receipt struct {
+	CheckpointToken   string `json:",omitempty"`
+	NewExecutionState Page
+}
+
 // Update is Lambda's OperationUpdate: one action on one operation.
 type Update struct {
 	ID                          string `json:"Id"`

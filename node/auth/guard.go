@@ -41,6 +41,14 @@ func (c Caller) ID() state.TokenID {
 	return state.TokenID(fmt.Sprintf("%s/%s:%d", c.Version.App, c.Version.Function, c.Version.Number))
 }
 
+// MayCheckpoint returns an error that wraps [ErrDenied] unless the executions of a function are the caller's own.
+func (c Caller) MayCheckpoint(app state.AppName, function state.FunctionName) error {
+	if c.Version.App != app || c.Version.Function != function {
+		return fmt.Errorf("%w: a function may checkpoint only its own executions", ErrDenied)
+	}
+	return nil
+}
+
 // Guard enforces the permissions of functions. It is safe for concurrent use.
 type Guard struct {
 	View func() *state.View

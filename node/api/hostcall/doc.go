@@ -1,7 +1,7 @@
 // Package hostcall serves the calls that functions make to the platform: invoking other
-// functions, sending events to queues, topics, buses and streams, and accessing tables
-// and buckets. It maps the operations of plugins/frame to the services behind the HTTP
-// API.
+// functions, sending events to queues, topics, buses and streams, accessing tables
+// and buckets, and recording durable steps. It maps the operations of plugins/frame to
+// the services behind the HTTP API.
 //
 // The caller is identified by its connection, never by the message, and can reach only
 // its own app. Invocations and events inherit the caller's depth and trace, so a loop

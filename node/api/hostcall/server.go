@@ -39,12 +39,13 @@ type Publisher interface {
 
 // Config configures a Server. All fields except Budget are required.
 type Config struct {
-	Invoker   Invoker
-	Calls     Calls
-	Publisher Publisher
-	Tables    *table.Store
-	Typed     *typed.Store
-	Buckets   *bucket.Store
+	Invoker    Invoker
+	Calls      Calls
+	Executions Executions
+	Publisher  Publisher
+	Tables     *table.Store
+	Typed      *typed.Store
+	Buckets    *bucket.Store
 	// View returns the cluster state, which defines the tables and buckets.
 	View  func() *state.View
 	Guard *auth.Guard
@@ -59,7 +60,7 @@ type Server struct{ cfg Config }
 
 // New returns a Server.
 func New(cfg Config) (*Server, error) {
-	calls := cfg.Invoker != nil && cfg.Calls != nil && cfg.MaxBody > 0
+	calls := cfg.Invoker != nil && cfg.Calls != nil && cfg.Executions != nil && cfg.MaxBody > 0
 	stores := cfg.Tables != nil && cfg.Typed != nil && cfg.Buckets != nil
 	data := cfg.Publisher != nil && stores
 	checks := cfg.View != nil && cfg.Guard != nil
@@ -89,7 +90,7 @@ type request struct {
 func (s *Server) Serve(ctx context.Context, caller executor.Guest, call *plugins.HostCall) (*plugins.HostReply, error) {
 	r := newRequest(call)
 	r.caller = caller
-	if call.Op != frame.OpInvoke {
+	if call.Op != frame.OpInvoke && call.Op != opCheckpoint {
 		ctx = events.WithCause(ctx, r.cause())
 		ctx = events.WithParent(ctx, events.Parent{App: caller.App, Function: caller.Function, Queue: call.Queue, RequestID: call.RequestID, Depth: call.Depth})
 	}
@@ -173,6 +174,9 @@ var operations = map[string]operation{
 // route parses the target, which is KIND/NAME[@APP][/KEY] or a function's NAME[@APP][:QUALIFIER],
 // and authorizes the call.
 func (s *Server) route(ctx context.Context, r *request) (*plugins.HostReply, error) {
+	if r.Op == opCheckpoint {
+		return s.checkpoint(ctx, r)
+	}
 	if serve, ok := callOperations[r.Op]; ok {
 		r.on = permission.Request{Kind: "function", App: cmp.Or(r.options[frame.OptionApp], r.caller.App), Action: permission.Invoke}
 		return serve(s, ctx, r)

@@ -23,6 +23,7 @@ import (
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/events/bucket/buckettest"
 	"github.com/covey-dev/covey/events/dispatch"
+	"github.com/covey-dev/covey/events/durable"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/eventstest"
 	"github.com/covey-dev/covey/events/publish"
@@ -38,10 +39,11 @@ import (
 // fixture is a Server on a real broker. It also fakes the functions.
 type fixture struct {
 	*Server
-	t     *testing.T
-	store *statetest.Cluster
-	plane eventstest.Broker
-	calls []*dispatch.Submission
+	t           *testing.T
+	store       *statetest.Cluster
+	plane       eventstest.Broker
+	calls       []*dispatch.Submission
+	checkpoints []*durable.Checkpoint
 
 	permissions *clusterpb.Permissions
 }
@@ -74,7 +76,7 @@ func open(t *testing.T) *fixture {
 	store.Node("solo")
 	store.Deploy("shop", "report", nil)
 	n.Server, err = New(Config{
-		Invoker: n, Calls: recorder{calls, n}, Publisher: publish.New(n.plane, noBlobs{}, store, clock.System{}),
+		Invoker: n, Calls: recorder{calls, n}, Executions: n, Publisher: publish.New(n.plane, noBlobs{}, store, clock.System{}),
 		Tables: table.New(n.plane), Typed: typed.New(plane, consistent{store}, time.Now),
 		Buckets: bucket.New(n.plane, buckettest.NewBlobs(), clock.System{}), View: store.View, Guard: &auth.Guard{View: store.View}, MaxBody: 6 << 20,
 	})

@@ -5,7 +5,6 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"strconv"
@@ -253,8 +252,8 @@ func (in *exchange) admitLambda() (auth.Principal, error) {
 	}
 	if f := caller.Function; f == nil || in.action != ownExecution {
 		err = caller.May(auth.Invoke, q)
-	} else if f.Version.App != in.app || f.Version.Function != in.name {
-		err = fmt.Errorf("%w: a function may checkpoint only its own executions", auth.ErrDenied)
+	} else {
+		err = f.MayCheckpoint(in.app, in.name)
 	}
 	if err != nil {
 		in.denied = caller

@@ -218,10 +218,11 @@ function eventOf({ payload, contentType }) {
 
 // runHandler runs in the call's async context.
 function runHandler(call) {
-	const { context, runtime: { handler } } = call;
+	const { context, runtime: { handler, withClient } } = call;
 	let event;
 	try {
 		event = handler.raw === true ? {} : eventOf(context);
+		event = withClient ? withClient(event, context) : event;
 	} catch (err) {
 		call.fail(new CoveyError('InvalidInput', err.message, { final: true }), kinds.function);
 		return;

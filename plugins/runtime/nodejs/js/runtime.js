@@ -109,6 +109,7 @@ class Runtime {
 			this.strictResults = process.env.COVEY_STRICT_RESULTS !== undefined;
 			if (process.env.COVEY_DURABLE) {
 				require('./covey/hold.cjs');
+				this.withClient = require('./checkpoints.js').withClient(this.host(), process.env);
 			}
 			if (setup.concurrency > 1) {
 				tagStreams();

@@ -1,6 +1,7 @@
 """Keeps AWS's durable execution SDK from beginning a step once Covey has sent the operation "covey-hold".
 
 From then on, the function also cannot catch the error that it does not fit its history.
+It also ends the waits of the SDK's checkpoint thread, which are long beside a local commit.
 The runtimes load this for durable functions only. See docs/adr/0073-repairing-executions.md.
 """
 
@@ -9,6 +10,8 @@ import contextlib
 
 def install():
     """Wrap the SDK's steps. Without an SDK of the expected shape, do nothing."""
+    with contextlib.suppress(ImportError, AttributeError, TypeError):
+        _end_waits()
     try:
         from aws_durable_execution_sdk_python.exceptions import SuspendExecution
         from aws_durable_execution_sdk_python.operation.step import StepOperationExecutor
@@ -23,6 +26,23 @@ def install():
         DurableContext._replay_aware = _strict(DurableContext._replay_aware, NonDeterministicExecutionError, BackgroundThreadError)
     except (ImportError, AttributeError):
         pass
+
+
+def _end_waits():
+    from aws_durable_execution_sdk_python import state
+
+    # A batch for which a step waits would stay open for another millisecond. With 0, it would not even take what is queued.
+    state._BLOCKED_CALLER_WAIT_SECONDS = min(state._BLOCKED_CALLER_WAIT_SECONDS, 1e-9)
+    stop, wake = state.ExecutionState.stop_checkpointing, state._Signal.REFRESH_WAKE
+
+    def stop_and_wake(self, *args, **kwargs):
+        """An invocation's end waits for the thread, which would notice the stop only after its poll of 100 ms."""
+        result = stop(self, *args, **kwargs)
+        with contextlib.suppress(AttributeError):
+            self._checkpoint_queue.put(wake)
+        return result
+
+    state.ExecutionState.stop_checkpointing = stop_and_wake
 
 
 def _guarded(process, suspension):

@@ -58,6 +58,8 @@ def load(setup):
     if "DEBUGPY_LISTEN_PORT" in os.environ:
         sys.path.append(setup.code + "/.covey-debugpy")
         importlib.import_module("covey_debug")
+    if "COVEY_DURABLE" in os.environ:
+        importlib.import_module("covey_runtime.checkpoints").install()
     module = _import(module_name, setup.code)
     if "COVEY_DURABLE" in os.environ:
         importlib.import_module("covey._hold").install()
