@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"strings"
 	"testing"
 	"time"
 )
@@ -87,24 +86,15 @@ func randomPool(seed uint64) workload {
 	return w
 }
 
-// A window can be misled for a while by the chance of its first few calls, so one backlog in 50 may be slower than the floor.
 func TestRandomPoolsStayBusyAndNoCallTimesOut(t *testing.T) {
 	t.Parallel()
 	const workloads = 100
-	var slow []string
 	for seed := range uint64(workloads) {
 		w := randomPool(seed)
 		got := w.run(seed, 0)
-		name := fmt.Sprintf("seed %d, %d queues, calls of %v: %v", seed, w.queues, got.length, got)
-		if got.timeouts > 0 || got.busy < 0.8 || got.mean > 10*got.length {
-			t.Error(name)
+		if got.timeouts > 0 || got.busy < 0.8 || got.mean > 10*got.length || w.queues <= 2 && got.mean > 4*got.length {
+			t.Errorf("seed %d, %d queues, calls of %v: %v", seed, w.queues, got.length, got)
 		}
-		if w.queues <= 2 && got.mean > 4*got.length {
-			slow = append(slow, name)
-		}
-	}
-	if len(slow) > workloads/50 {
-		t.Errorf("calls take over four times as long as without a crowd:\n%s", strings.Join(slow, "\n"))
 	}
 }
 

@@ -12,9 +12,9 @@ type Neighbors struct {
 	crowded map[*Window]struct{}
 }
 
-// note remembers a window whose calls are slower than without a crowd.
+// note remembers a window that is large, or whose calls are slower than without a crowd.
 func (n *Neighbors) note(w *Window) {
-	if n == nil || len(n.crowded) >= maxNeighbors || w.slowdown() == 1 {
+	if n == nil || len(n.crowded) >= maxNeighbors || !w.large && w.slowdown() == 1 {
 		return
 	}
 	if n.crowded == nil {
@@ -32,9 +32,9 @@ func (n *Neighbors) crowd(now time.Time, w *Window) (slowdown float64, wait time
 	}
 	for other := range n.crowded {
 		own := other.slowdown()
-		if now.Sub(other.progress) > other.recent+maxSpan {
+		if other.running == 0 && now.Sub(other.progress) > other.recent+maxSpan {
 			delete(n.crowded, other)
-		} else if other != w && other.large {
+		} else if other != w {
 			slowdown = max(slowdown, min(own, leap))
 			wait = max(wait, seconds(other.recent.Seconds()*(1-1/own)))
 		}
@@ -55,13 +55,13 @@ func (n *Neighbors) anySlowed(w *Window) bool {
 	return false
 }
 
-// suspect reports whether another window may cause the wait in a round: it is larger, and its calls are slowed and take about as long.
-func (n *Neighbors) suspect(w *Window, r result) bool {
+// anyLarger reports whether another window runs more calls than size. It may then be what keeps w's calls waiting.
+func (n *Neighbors) anyLarger(w *Window, size float64) bool {
 	if n == nil {
 		return false
 	}
 	for other := range n.crowded {
-		if other != w && other.limit > r.peak && other.recent.Seconds() > r.mean/2 {
+		if other != w && float64(other.running) > size {
 			return true
 		}
 	}
@@ -74,4 +74,26 @@ func (w *Window) slowdown() float64 {
 		return 1
 	}
 	return max(tolerance*(w.recent-slack).Seconds()/w.search.tolerated, 1)
+}
+
+// probeLarger makes the other windows probe that run more calls than size. Their own calls may never have been quicker.
+func (n *Neighbors) probeLarger(now time.Time, w *Window, size float64) {
+	for other := range n.crowded {
+		if other != w && float64(other.running) > size && !other.probe.running() && now.After(other.probe.rest) {
+			other.probe.due = now
+		}
+	}
+}
+
+// anyLarge reports whether another window runs more calls than there are CPUs.
+func (n *Neighbors) anyLarge(w *Window) bool {
+	if n == nil {
+		return false
+	}
+	for other := range n.crowded {
+		if other != w && other.large && other.running > 0 {
+			return true
+		}
+	}
+	return false
 }

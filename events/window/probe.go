@@ -21,6 +21,8 @@ const (
 type probe struct {
 	// due is when the next regular probe begins, or zero.
 	due time.Time
+	// rest is until when no neighbor can ask for a probe, because the last ones have not helped.
+	rest time.Time
 	// before is the round before the running probe, and its peak is 0 if none runs.
 	before result
 	// first is set while a probe checks the window's first round.
@@ -65,8 +67,11 @@ func (p *probe) abandon() (size float64) {
 func (p *probe) next(now time.Time, r result, s *search, l Load) float64 {
 	known := s.tolerated
 	s.tolerated = min(known, max(tolerance*r.high(), depth*known))
-	if p.first && r.others < steady { // this sample is larger than the first round's, which may have been quick by chance
+	if p.first && r.others < steady && !r.suspect { // this sample is larger than the first round's, which may have been quick by chance
 		s.tolerated = min(tolerance*r.high(), 2*known)
+		if r.shortest-s.shortest < r.mean/4 { // a call has passed without a wait
+			s.tolerated = tolerance * r.high()
+		}
 	}
 	p.first = false
 	if s.tolerated < stillFull*known && r.peak > 1 {
@@ -82,6 +87,7 @@ func (p *probe) next(now time.Time, r result, s *search, l Load) float64 {
 	if p.helped {
 		p.vain = 0
 	}
+	p.rest = now.Add(seconds(r.mean * float64(4*p.vain*p.vain)))
 	if p.vain > 2 { // the neighbors have probed too, so they explain nothing
 		r.suspect = false
 	}

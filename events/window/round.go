@@ -13,6 +13,9 @@ const slack = 10 * time.Millisecond
 // calls that a leap lets begin are enough, so that round takes only as long as they do.
 const minCalls, minShare, minSpan = 4, 0.35, 25 * time.Millisecond
 
+// firstCalls replaces minCalls in the first round, with which all later ones are compared.
+const firstCalls = 6
+
 // If calls differ in length, a sample has manyCalls, or half as many after maxSpan.
 const manyCalls, maxSpan = 20, 2 * time.Second
 
@@ -25,6 +28,8 @@ type round struct {
 	start time.Time
 	// varied means that calls have differed in length, in this round or an earlier one.
 	varied bool
+	// later is set in all rounds but the first.
+	later bool
 	// sealed means that the sample is complete. joined is when its last call began, and peak the most that ran until then.
 	sealed bool
 	joined float64
@@ -59,16 +64,21 @@ type result struct {
 	// mean, shortest and longest are durations of calls, and cpu is their mean CPU time. margin is twice the mean's standard error.
 	mean, margin, shortest, longest, cpu float64
 	// throughput is in successful calls per second.
-	throughput   float64
+	throughput float64
+	// settled is how long calls will take at this size by Little's law. It exceeds the mean while a pool's line is still growing.
+	settled      float64
 	mostTimedOut bool
 	// others is the neighbors' slowdown.
 	others float64
 	// shared means that a neighbor's calls are slowed too, and suspect that one may be keeping these calls waiting.
 	shared, suspect bool
+	// company means that a neighbor may be growing too.
+	company bool
 }
 
-func (r result) high() float64 { return r.mean + r.margin }
-func (r result) low() float64  { return max(r.mean-r.margin, r.shortest) }
+func (r result) high() float64   { return r.mean + r.margin }
+func (r result) likely() float64 { return r.mean + r.margin/2 }
+func (r result) low() float64    { return max(r.mean-r.margin, r.shortest) }
 
 func (r result) failureShare() float64 { return r.failures / (r.calls + r.failures) }
 
@@ -124,6 +134,9 @@ func (r *round) end(now time.Time, running int, sampled bool, began time.Time, c
 	calls := int(r.began.n + r.took.n)
 	span := now.Sub(r.start)
 	least := minCalls
+	if !r.later {
+		least = firstCalls
+	}
 	r.varied = r.varied || r.longest > 3*r.shortest
 	if r.varied {
 		least = manyCalls
@@ -149,6 +162,9 @@ func (r *round) result(now time.Time, longest float64) (result, bool) {
 	if small := r.took.n < 2*manyCalls; small && r.varied && r.began.n > r.took.n/10 { // leaving out so many would make the calls seem quick
 		longest = max(longest, 3*r.longest)
 	}
+	if !r.later && r.began.n > r.took.n/10 { // nothing is known yet about the longest calls
+		longest = 1.5 * r.longest
+	}
 	ages := r.began.n*t - r.began.sum
 	if r.began.n > 0 && (ages > r.held || t-r.joined < overdue*max(r.held/r.took.n, longest)) {
 		return result{}, false
@@ -166,5 +182,15 @@ func (r *round) result(now time.Time, longest float64) (result, bool) {
 		peak: float64(r.peak), calls: n - float64(r.timeouts), failures: float64(r.failures + r.timeouts),
 		mean: mean, margin: 2 * math.Sqrt(variance), shortest: r.shortest, longest: max(r.longest, mean),
 		cpu: r.cpu / float64(max(r.succeeded, 1)), throughput: throughput, mostTimedOut: float64(2*r.timeouts) > r.took.n,
+		settled: ran * float64(r.peak) / throughput,
 	}, true
+}
+
+// atLeast returns the least that the mean of a complete sample can turn out to be, or 0.
+func (r *round) atLeast(now time.Time) float64 {
+	if !r.sealed || r.took.n == 0 {
+		return 0
+	}
+	ages := r.began.n*now.Sub(r.start).Seconds() - r.began.sum
+	return (r.took.sum + r.took.sum/r.held*ages) / (r.took.n + r.began.n)
 }

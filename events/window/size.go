@@ -1,5 +1,10 @@
 package window
 
+import (
+	"cmp"
+	"math"
+)
+
 const (
 	// tolerance is how many times as long as without a crowd calls may take. It must exceed 1 to keep a pool busy.
 	tolerance = 1.5
@@ -20,6 +25,8 @@ type search struct {
 	raised    bool
 	// unproven is the size of the first round, which may have been a crowd already. It is 0 once that is ruled out.
 	unproven float64
+	// shortest is the duration of the quickest call.
+	shortest float64
 	last     result
 	// gain is the latest growth, or 0 after a shrink. calm is the calls' duration before the present series of growths.
 	gain, calm float64
@@ -36,7 +43,7 @@ func (s *search) next(r result, l Load) (size float64, crowded bool) {
 	last := s.last
 	s.last = r
 	if last.peak == 0 {
-		s.tolerated = tolerance * r.high() / r.others
+		s.tolerated = tolerance * r.likely() / r.others
 		s.gain = max(leap/(r.others*r.others), step)
 		s.calm = r.high()
 		s.unproven = r.peak
@@ -44,10 +51,15 @@ func (s *search) next(r result, l Load) (size float64, crowded bool) {
 	if s.unproven > 0 && r.others < steady {
 		s.prove(r, last, l)
 	}
-	s.tolerated = min(s.tolerated, tolerance*max(r.high(), last.mean)) // one round may be quick by chance
+	s.shortest = min(cmp.Or(s.shortest, r.shortest), r.shortest)
+	s.tolerated = min(s.tolerated, tolerance*max(r.likely(), last.mean)) // one round may be quick by chance
 	if r.excess(l) <= s.tolerated {
 		s.slow = result{}
-		return r.peak * max(s.grow(r, l), 1), false
+		gain := max(s.grow(r, l), 1)
+		if r.company && gain > step { // their growths add up
+			gain = max(math.Sqrt(gain), step)
+		}
+		return r.peak * gain, false
 	}
 	s.gain = 0
 	s.wary = true
@@ -87,6 +99,9 @@ func (s *search) grow(r result, l Load) float64 {
 			s.gain = tolerance
 			s.calm = r.high()
 		}
+	}
+	if r.settled > 1.3*r.likely()+slack.Seconds() { // the calls only seem quick, because the pool's line is still growing
+		s.gain = step
 	}
 	timeout := l.Timeout.Seconds()
 	if min(r.shortest, s.tolerated/tolerance) > timeout/2 && !s.timedOut { // no call can wait for another, so no step would be small enough

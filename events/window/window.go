@@ -75,6 +75,8 @@ type Window struct {
 	recent time.Duration
 	// large means that more calls than CPUs ran at the latest success. Fewer cannot be what keeps a neighbor waiting.
 	large bool
+	// running is how many calls run.
+	running int
 	// progress is when a call last ended or, in an empty window, began.
 	progress time.Time
 	hang     hang
@@ -115,7 +117,7 @@ func (w *Window) places(now time.Time, l Load) int {
 	wait := max(patience, 4*w.usual())
 	full := l.Running > 0 && l.Running >= int(w.limit)
 	mayTakeLong := l.Timeout > leap*wait && w.hang.timeouts(now, l) < 1
-	if full && mayTakeLong && quiet > wait { // calls that take minutes must not wait for each other
+	if full && mayTakeLong && quiet > wait && !l.Neighbors.anyLarger(w, w.limit) { // calls that take minutes must not wait for each other
 		w.limit = leap * float64(l.Running)
 		w.search = search{}
 		w.probe = probe{}
@@ -137,6 +139,11 @@ func (w *Window) places(now time.Time, l Load) int {
 	floor := l.CPUs
 	if w.probe.running() || w.probe.helped {
 		floor = min(floor, max(floor/4, 2)) // a pool may have fewer places than the cluster has CPUs
+	}
+	before := w.search.last.peak
+	leapt := before > 0 && w.limit > tolerance*before
+	if leapt && w.round.atLeast(now) > tolerance*w.search.tolerated+slack.Seconds() { // the round's result would come too late
+		return max(int(before), floor, 1)
 	}
 	return max(int(w.limit), floor, 1)
 }
@@ -179,6 +186,11 @@ func (w *Window) Begin(now time.Time, l Load) Ticket {
 	if w.hang.since.IsZero() {
 		w.hang.since = now
 	}
+	w.running = l.Running + 1
+	if w.recent == 0 { // its neighbors must know of it before its first result
+		w.large = w.running > l.CPUs
+		l.Neighbors.note(w)
+	}
 	running := w.own(now, l).Running + 1
 	// The first calls of a larger crowd do not wait for all of it.
 	early := float64(running) < 0.6*w.limit && now.Sub(w.resized) < w.usual()/4
@@ -190,6 +202,7 @@ func (w *Window) Begin(now time.Time, l Load) Ticket {
 
 // End records that a call has ended. l still counts it.
 func (w *Window) End(now time.Time, l Load, t Ticket, c Call) {
+	w.running = l.Running - 1
 	if c.Outcome == Succeeded {
 		w.latest = c.Ran
 		w.recent = (7*cmp.Or(w.recent, c.Ran) + c.Ran) / 8
@@ -224,7 +237,7 @@ func (w *Window) advance(now time.Time, l Load) {
 	if r, over := w.round.result(now, w.search.last.longest); over {
 		w.resize(now, w.next(now, r, l))
 	}
-	if last := w.search.last; w.probe.isDue(now) {
+	if last := w.search.last; w.probe.isDue(now) && last.peak > 0 {
 		w.probe.begin(last)
 		w.search.raised = false
 		w.resize(now, min(w.limit, last.peak)*depth)
@@ -235,7 +248,7 @@ func (w *Window) advance(now time.Time, l Load) {
 func (w *Window) resize(now time.Time, limit float64) {
 	w.resized = now
 	w.limit = min(max(math.Round(limit), 1), math.MaxInt32)
-	w.round = round{varied: w.round.varied}
+	w.round = round{varied: w.round.varied, later: true}
 	w.rounds++
 }
 
@@ -249,7 +262,8 @@ func (w *Window) next(now time.Time, r result, l Load) float64 {
 	}
 	r.others, _ = l.Neighbors.crowd(now, w)
 	r.shared = l.Neighbors.anySlowed(w)
-	r.suspect = l.Neighbors.suspect(w, r)
+	r.company = l.Neighbors.anyLarge(w)
+	r.suspect = l.Neighbors.anyLarger(w, r.peak)
 	if w.probe.running() {
 		return w.probe.next(now, r, &w.search, l)
 	}
@@ -267,6 +281,9 @@ func (w *Window) next(now time.Time, r result, l Load) float64 {
 		size = min(size, w.search.unproven) / 2
 		w.search.unproven = 0
 		return size
+	}
+	if crowded && r.suspect && r.mean > w.search.tolerated {
+		l.Neighbors.probeLarger(now, w, r.peak)
 	}
 	if crowded && (w.search.raised || r.shared) {
 		w.probe.schedule(now, r)
