@@ -22,6 +22,10 @@ const (
 	// segmentBytes is the size at which a new segment is started. Compaction deletes
 	// whole segments.
 	segmentBytes = 16 << 20
+	// zeroBytes is how far a segment is filled with zeros ahead of a write that is smaller than zeroBelow. The next
+	// writes then leave the file's size and blocks alone, so their syncs need not wait for the file system's journal.
+	// Large writes share that wait among many calls, and zeros would double their bytes.
+	zeroBytes, zeroBelow = 256 << 10, 32 << 10
 	// bufferBytes is the largest buffer that is kept between writes.
 	bufferBytes = 1 << 20
 	// frameSize is the size of the length and checksum that precede an entry.
@@ -56,6 +60,32 @@ type segment struct {
 	file  *os.File
 	first uint64
 	ends  []int64 // end offset of each entry
+	// zeroed is where the zeros after the last entry end. It is guarded by entryLog.writing.
+	zeroed int64
+}
+
+var zeros [zeroBytes]byte
+
+// append writes data after the last entry, and syncs it.
+func (s *segment) append(data []byte) error {
+	at := s.offset(s.next())
+	if _, err := s.file.WriteAt(data, at); err != nil {
+		return fmt.Errorf("write entries: %w", err)
+	}
+	if end := at + int64(len(data)); end > s.zeroed && end < segmentBytes && len(data) < zeroBelow {
+		n, _ := s.file.WriteAt(zeros[:min(zeroBytes, segmentBytes-end)], end) // on a full disk, the entries do without
+		s.zeroed = end + int64(n)
+	}
+	if err := fsync.Data(s.file); err != nil {
+		return fmt.Errorf("sync entries: %w", err)
+	}
+	return nil
+}
+
+// cutTail removes whatever follows the last entry.
+func (s *segment) cutTail() error {
+	s.zeroed = 0
+	return errors.Join(s.file.Truncate(s.offset(s.next())), s.file.Sync())
 }
 
 func (s *segment) next() uint64 { return s.first + uint64(len(s.ends)) }
@@ -269,11 +299,8 @@ func (l *entryLog) StoreLogs(entries []*raft.Log) error {
 		l.buffer = nil
 	}
 	l.torn = true
-	if _, err := s.file.WriteAt(data, end); err != nil {
-		return fmt.Errorf("write entries: %w", err)
-	}
-	if err := s.file.Sync(); err != nil {
-		return fmt.Errorf("sync entries: %w", err)
+	if err := s.append(data); err != nil {
+		return err
 	}
 	l.torn = false
 	l.mu.Lock()
@@ -291,7 +318,7 @@ func (l *entryLog) tail(next uint64) (*segment, error) {
 		s := l.segments[n-1]
 		end := s.offset(s.next())
 		if l.torn {
-			if err := errors.Join(s.file.Truncate(end), s.file.Sync()); err != nil {
+			if err := s.cutTail(); err != nil {
 				return nil, fmt.Errorf("truncate torn entry: %w", err)
 			}
 			l.torn = false
@@ -385,6 +412,9 @@ func (l *entryLog) Close() error {
 	defer l.mu.Unlock()
 	var errs []error
 	for _, s := range l.segments {
+		if s.zeroed > s.offset(s.next()) {
+			errs = append(errs, s.cutTail())
+		}
 		errs = append(errs, s.file.Close())
 	}
 	return errors.Join(errs...)

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/internal/integrity"
 	"github.com/covey-dev/covey/test/testenv"
@@ -141,7 +142,7 @@ func TestCrashCutsOffTheLastWriteOnly(t *testing.T) {
 	whole, err := os.ReadFile(s.segments[0].file.Name())
 	s.must(err)
 	name := filepath.Base(s.segments[0].file.Name())
-	for at := synced; at < int64(len(whole)); at += 7 {
+	for at := synced; at < s.segments[0].ends[4]; at += 7 {
 		damaged := slices.Clone(whole)
 		damaged[at] ^= 1
 		for _, left := range [][]byte{whole[:at], damaged, append(whole[:at:at], make([]byte, 4096)...)} {
@@ -162,6 +163,34 @@ func TestCrashCutsOffTheLastWriteOnly(t *testing.T) {
 			crashed.check()
 			s.must(crashed.Close())
 		}
+	}
+}
+
+// A killed node leaves the zeros that were written ahead. Closing the log removes them.
+func TestZerosAfterTheLastEntryAreNoWrite(t *testing.T) {
+	t.Parallel()
+	s := newLogFixture(t)
+	for range 3 {
+		s.must(s.add(100, 1))
+	}
+	path, end := s.segments[0].file.Name(), s.segments[0].ends[2]
+	whole := must(os.ReadFile(path))(t)
+	if want := s.segments[0].ends[0] + zeroBytes; int64(len(whole)) != want {
+		t.Errorf("the file has %d bytes, want %d", len(whole), want)
+	}
+	killed, dir := &logFixture{t: t, first: 1, held: slices.Clone(s.held)}, t.TempDir()
+	s.must(os.WriteFile(filepath.Join(dir, filepath.Base(path)), whole, 0o600))
+	killed.open(dir)
+	killed.keepTail(zerolog.Nop())
+	killed.check()
+	s.must(killed.add(10, 1))
+	killed.check()
+	s.must(errors.Join(killed.Close(), s.Close()))
+	if files := must(os.ReadDir(dir))(t); len(files) != 1 {
+		t.Errorf("the zeros were kept as a torn write: %v", files)
+	}
+	if size := must(os.Stat(path))(t).Size(); size != end {
+		t.Errorf("the closed file has %d bytes, want %d", size, end)
 	}
 }
 
