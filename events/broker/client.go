@@ -87,7 +87,11 @@ func (c *Client) send(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome
 	}
 	events.AddCause(ctx, txn)
 	c.dropUnusableWaits(ctx, txn)
-	if err := c.finder.broker.cfg.RequireFeatures(ctx, featuresOf(txn)); err != nil {
+	size, features, err := measure(txn)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.finder.broker.cfg.RequireFeatures(ctx, features); err != nil {
 		return nil, err
 	}
 	committer := c.others
@@ -106,7 +110,7 @@ func (c *Client) send(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome
 		}
 	}
 	grants := c.held.grants.Load()
-	out, err := committer.send(ctx, txn)
+	out, err := committer.send(ctx, txn, size)
 	settles := txn.GetSettles()
 	switch {
 	case err == nil:

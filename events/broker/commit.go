@@ -7,8 +7,6 @@ import (
 	"slices"
 	"sync"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
@@ -55,24 +53,15 @@ func (c *commitClient) close() {
 	c.pending.wg.Wait()
 }
 
-// send commits a transaction and returns its outcome.
-func (c *commitClient) send(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error) {
-	// Marshal now, so that invalid UTF-8 in one transaction cannot fail the whole
-	// batch.
-	data, err := proto.Marshal(txn)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", events.ErrInvalid, err)
-	}
-	if len(data) > events.MaxTxnBytes {
-		return nil, fmt.Errorf("%w: it is %d bytes; the limit is %d", events.ErrInvalid, len(data), events.MaxTxnBytes)
-	}
+// send commits a transaction of the given size, and returns its outcome.
+func (c *commitClient) send(ctx context.Context, txn *eventspb.Txn, size int) (*eventspb.Outcome, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("%w: %w", events.ErrUnavailable, err)
 	}
 	ctx, cancel := c.finder.broker.group.WhileLed(ctx)
 	defer cancel()
-	l := &pendingCommit{txn: txn, bytes: len(data), done: make(chan struct{})}
-	if err := c.pending.add(sized[*pendingCommit]{l, len(data)}); err != nil {
+	l := &pendingCommit{txn: txn, bytes: size, done: make(chan struct{})}
+	if err := c.pending.add(sized[*pendingCommit]{l, size}); err != nil {
 		return nil, err
 	}
 	select {

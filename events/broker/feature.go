@@ -3,7 +3,9 @@ package broker
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -15,26 +17,35 @@ import (
 	"github.com/covey-dev/covey/internal/feature"
 )
 
-// featuresOf returns the features that a transaction uses, including those of its messages and values.
-func featuresOf(txn *eventspb.Txn) []string {
-	names := append(feature.Used(txn), txn.GetFeatures()...)
-	for _, a := range txn.GetAppends() {
-		m := new(eventspb.Message)
-		if !feature.Possible(m) {
-			break
-		}
-		if proto.Unmarshal(a.GetMessage(), m) == nil { // the store refuses the others
-			names = append(names, feature.Used(m)...)
-		}
+var txnBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
+// measure returns the size of a transaction, and the features that it uses, including those of its messages and
+// values. It refuses one that cannot be encoded or is too large, which would fail the others of its batch.
+func measure(txn *eventspb.Txn) (size int, features []string, _ error) {
+	buffer := txnBuffers.Get().(*[]byte)
+	defer txnBuffers.Put(buffer)
+	data, err := proto.MarshalOptions{}.MarshalAppend((*buffer)[:0], txn)
+	if err != nil {
+		return 0, nil, fmt.Errorf("%w: %w", events.ErrInvalid, err)
 	}
-	slices.Sort(names)
-	return slices.Compact(names)
+	if len(data) > events.MaxTxnBytes {
+		return 0, nil, fmt.Errorf("%w: it is %d bytes; the limit is %d", events.ErrInvalid, len(data), events.MaxTxnBytes)
+	}
+	*buffer = data
+	features, _ = feature.Scan(txn, data) // the leader refuses what is unknown or malformed
+	features = append(features, txn.GetFeatures()...)
+	for _, a := range txn.GetAppends() {
+		used, _ := feature.Scan((*eventspb.Message)(nil), a.GetMessage())
+		features = append(features, used...)
+	}
+	slices.Sort(features)
+	return len(data), slices.Compact(features), nil
 }
 
 // admit keeps an entry out of the log unless every member could apply it. It fails the whole entry,
 // which is why a client asks for its own transaction before that joins a batch.
-func (r raftProposer) admit(ctx context.Context, txns []*eventspb.Txn) error {
-	err := r.requireFeatures(ctx, feature.Used(&eventspb.CommitRequest{Txns: txns}))
+func (r raftProposer) admit(ctx context.Context, entry []byte) error {
+	err := r.requireFeatures(ctx, store.Features(entry))
 	switch {
 	case errors.Is(err, errdefs.ErrConflict):
 		return errdefs.New(events.ErrInvalid, err.Error())

@@ -108,13 +108,13 @@ type raftProposer struct {
 var _ proposer = raftProposer{}
 
 func (r raftProposer) propose(ctx context.Context, txns []*eventspb.Txn, urgent bool) ([]*eventspb.TxnResult, error) {
-	if err := r.admit(ctx, txns); err != nil {
-		return nil, err
-	}
 	store.Stamp(txns, r.bounds(ctx))
 	data, err := store.Encode(txns)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", events.ErrInvalid, err)
+	}
+	if err := r.admit(ctx, data); err != nil {
+		return nil, err
 	}
 	propose := r.group.Propose
 	if urgent {

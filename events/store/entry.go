@@ -29,6 +29,12 @@ func Encode(txns []*eventspb.Txn) ([]byte, error) {
 	return data, nil
 }
 
+// Features returns the features that an encoded entry uses.
+func Features(entry []byte) []string {
+	used, _ := feature.Scan((*eventspb.CommitRequest)(nil), entry[1:]) // Admit has refused what is unknown
+	return used
+}
+
 // Decode is the inverse of Encode. Its error is a *HaltError: pass it to Halt.
 func Decode(index uint64, data []byte) (Entry, error) {
 	if len(data) == 0 {
@@ -41,7 +47,7 @@ func Decode(index uint64, data []byte) (Entry, error) {
 	if err := proto.Unmarshal(data[1:], &req); err != nil {
 		return Entry{}, &HaltError{Index: index, Err: fmt.Errorf("%w: %w", ErrUndecodable, err)}
 	}
-	if err := feature.Check(&req); err != nil { // ignoring it would make the replicas diverge
+	if _, err := feature.Scan(&req, data[1:]); err != nil { // ignoring it would make the replicas diverge
 		return Entry{}, &HaltError{Index: index, Err: fmt.Errorf("%w: %w", ErrTooNew, err)}
 	}
 	return Entry{Index: index, Txns: req.GetTxns()}, nil

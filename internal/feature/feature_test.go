@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/descriptorpb"
 	"google.golang.org/protobuf/types/known/structpb"
 )
 
@@ -25,7 +27,7 @@ func TestUsedFindsFieldsAndEnumValuesAtAnyDepth(t *testing.T) {
 		structpb.NewStringValue(""): features[1:],
 		structpb.NewNumberValue(1):  nil,
 	} {
-		if got := (&finder{features: features}).used(nested(leaf)); !slices.Equal(got, want) {
+		if got := (&finder{features: features}).inspect(nested(leaf)).used; !slices.Equal(got, want) {
 			t.Errorf("%v uses %q, want %q", leaf, got, want)
 		}
 	}
@@ -44,6 +46,29 @@ func TestCheckFindsWhatIsUnknownAtAnyDepth(t *testing.T) {
 		if got := fmt.Sprint(Check(nested(leaf))); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
+	}
+}
+
+func TestScanAgreesWithTheDecoder(t *testing.T) {
+	t.Parallel()
+	tag := protowire.AppendTag
+	for want, data := range map[string][]byte{
+		"<nil>": protowire.AppendBytes(tag(nil, 1, protowire.BytesType), []byte{1, 2}), // a packed list
+		"unknown field in google.protobuf.SourceCodeInfo.Location": protowire.AppendVarint(tag(nil, 3, protowire.VarintType), 1), // a number for a string
+		"malformed google.protobuf.SourceCodeInfo.Location":        append(tag(nil, 3, protowire.BytesType), 5, 'a'),
+	} {
+		m := new(descriptorpb.SourceCodeInfo_Location)
+		_, err := Scan(m, data)
+		if fmt.Sprint(err) != want {
+			t.Errorf("got %v, want %s", err, want)
+		}
+		if decoded := proto.Unmarshal(data, m) == nil && len(m.ProtoReflect().GetUnknown()) == 0; decoded != (err == nil) {
+			t.Errorf("%s: the decoder disagrees", want)
+		}
+	}
+	packed := protowire.AppendBytes(tag(nil, 19, protowire.BytesType), []byte{1, 77})
+	if _, err := Scan((*descriptorpb.FieldOptions)(nil), packed); fmt.Sprint(err) != "unknown value 77 in google.protobuf.FieldOptions.targets" {
+		t.Errorf("a packed list of enum values: %v", err)
 	}
 }
 
