@@ -23,6 +23,9 @@ const (
 	maxEarly = 3 * time.Second
 	// overdueAfter is added to three calls' time. If no call has begun or ended for that long, the cost is outdated.
 	overdueAfter = 6 * time.Second
+	// Calls that share an instance also share its writes and wake-ups, which cost more than a quick call itself.
+	// So each CPU gets as many further calls as it finishes within burstTime, up to maxBurst.
+	burstTime, maxBurst = time.Millisecond, 16
 	// forgetAfter is the pause after which a pool forgets its backlog, because the next one's inputs may differ.
 	forgetAfter = time.Minute
 )
@@ -72,6 +75,8 @@ type Node struct {
 	Events int
 	// Slots is the most calls that the version's limits allow here, or 0 if it has none.
 	Slots int
+	// Shared means that an instance runs several calls at once.
+	Shared bool
 	// CPU is the version's. Its Share is what the calls can use.
 	CPU CPU
 	// Timeout is the version's.
@@ -212,15 +217,19 @@ func (b *Backlog) own(took time.Duration) time.Duration {
 // wait returns the time for which a call needs no CPU.
 func (c Cost) wait() time.Duration { return max(c.Call-c.CPU-minWait, 0) }
 
-// limit returns how many calls keep the CPUs busy: one for each, and those that wait meanwhile. How
-// cheap the calls are does not matter, because the next ones may not be.
+// limit returns how many calls keep the CPUs busy: one for each, those that wait meanwhile, and a burst of
+// quick ones. Cheap calls get no more than that, because the next ones may not be cheap.
 func (b *Backlog) limit(c Cost, n Node) float64 {
 	cpus := n.CPU.Share
 	waiting := c.rate(cpus) * min(b.wait, c.wait()).Seconds() // by Little's law
 	alone := max(min(b.quickest, c.Call), c.Call*5/6)         // the mean includes waits for the others, which left must not count twice
 	left := min(0.4*n.Timeout.Seconds(), 0.8*(n.Timeout-alone+c.CPU).Seconds())
 	inTime := c.rate(cpus) * left // even if all of them compute at once
-	return min(math.Round(cpus+waiting+spread*math.Sqrt(waiting)), math.Ceil(inTime))
+	burst := 0.0
+	if n.Shared {
+		burst = cpus * min(math.Floor(c.rate(1)*burstTime.Seconds()), maxBurst)
+	}
+	return min(math.Round(cpus+burst+waiting+spread*math.Sqrt(waiting)), math.Ceil(inTime))
 }
 
 // rate returns how many calls the CPUs can finish in a second.

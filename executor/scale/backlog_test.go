@@ -107,8 +107,28 @@ func TestOnlyTheirOwnWaitsLetCheapCallsRunTogether(t *testing.T) {
 			p.Finish(now, d.Slot, took)
 			p.Read(now, in, Usage{Ran: cpu})
 		}
-		if room := p.Offer(now).Now; room > 20 != c.many || !c.many && room != 2 {
+		const burst = 2 * int(burstTime/cpu)
+		if room := p.Offer(now).Now - burst; room > 20 != c.many || !c.many && room != 2 {
 			t.Errorf("%s: room for %d", name, room)
+		}
+	}
+}
+
+func TestQuickCallsComeInBurstsIfTheyShareAnInstance(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		cpu    time.Duration
+		shared bool
+		want   int
+	}{
+		{time.Microsecond, true, 2 + 2*maxBurst},
+		{240 * time.Microsecond, true, 2 + 2*4},
+		{2 * ms, true, 2},
+		{time.Microsecond, false, 2},
+	} {
+		n := Node{CPU: CPU{Share: 2}, Timeout: 30 * time.Second, Shared: c.shared, Known: Cost{Call: c.cpu, CPU: c.cpu}}
+		if got := new(Backlog).Room(time.Unix(1000, 0), n); got != c.want {
+			t.Errorf("%+v: room for %d", c, got)
 		}
 	}
 }

@@ -103,8 +103,8 @@ func (p *Pool) node() Node {
 	l := &p.limits
 	n := Node{
 		Running: p.events.running + p.queue.backlog.Len() + p.places.granted, Events: p.events.events + p.queue.events + p.places.granted,
-		Slots: l.Max * l.Concurrency,
-		CPU:   p.cpu, Timeout: l.Timeout, Known: Cost{Call: l.Estimate.Call, CPU: l.Estimate.CPU},
+		Slots: l.Max * l.Concurrency, Shared: l.Concurrency > 1,
+		CPU: p.cpu, Timeout: l.Timeout, Known: Cost{Call: l.Estimate.Call, CPU: l.Estimate.CPU},
 	}
 	if l.Reserved > 0 {
 		n.Slots = min(cmp.Or(n.Slots, l.Reserved), l.Reserved)

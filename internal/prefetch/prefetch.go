@@ -20,6 +20,10 @@ const (
 	// AskEvery is how often a node that holds all the leases that it wants asks again, because its pool may offer more.
 	AskEvery = 50 * time.Millisecond
 
+	// maxAhead bounds the quick calls that wait for a place. That many hide a round trip at any rate that a node
+	// reaches, and more would only keep their memory for longer.
+	maxAhead = 256
+
 	// FetchBytes is how much a node fetches at once for a queue, though two payloads of any size may overlap. More would only
 	// share the link, and delay the first.
 	FetchBytes = 16 << 20
@@ -99,7 +103,7 @@ func (h *Holding) StoringFull() bool { return h.Stored > StoringBytes && h.Stori
 func (h *Holding) ahead(o Offer) int {
 	quick := 0
 	if o.Soon > 0 { // otherwise a batch that gives up waiting would only be leased again
-		quick = h.Waiting + o.Soon
+		quick = min(h.Waiting+o.Soon, maxAhead+h.Storing) // the broker counts a lease until its result is stored
 	}
 	switch {
 	case h.SingleAttempt:
