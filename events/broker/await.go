@@ -94,6 +94,8 @@ func (w *watchers) wakeLocked(queue string, seq uint64) {
 // await returns once the message that a request names is not live, has gone past the request's attempt, or
 // the request's time is up.
 func (l *leader) await(ctx context.Context, req *eventspb.BrowseRequest) error {
+	_, app, _, _ := events.Split(req.GetPrefix())
+	l.leases.awaited.note(app, l.cfg.clock.Now())
 	if err := l.proposer.readBarrier(ctx); err != nil {
 		return err
 	}

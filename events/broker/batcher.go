@@ -7,6 +7,7 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/workers"
 )
 
 const (
@@ -33,7 +34,7 @@ var errClosed = fmt.Errorf("%w: shutting down", events.ErrUnavailable)
 type batcher[T any] struct {
 	// flush sends a batch. It may be called concurrently.
 	flush func(batch []T)
-	wg    sync.WaitGroup // tracks the workers
+	wg    workers.Group
 
 	mu        sync.Mutex // guards the rest
 	closed    bool

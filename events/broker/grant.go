@@ -408,6 +408,7 @@ func (l *leaseManager) grant(q *queueState, s *eventspb.Stored, a *leaseRequest,
 	return &eventspb.Delivery{
 		Lease: lease, Message: s.GetMessage(), LastReason: s.GetReason(), FailedOn: s.GetFailedOn(), Lost: s.GetLost(), Position: s.GetPosition(),
 		Crashes: s.GetCrashes(), LeaseMs: length.Milliseconds(), AgeMs: max(now.UnixMilli()-s.GetAcceptedMs(), 0), WaitedMs: waitedMs(s, now),
+		Unhurried: l.unhurried(q, now),
 	}
 }
 

@@ -52,6 +52,7 @@ type leaseManager struct {
 	neighbors map[string]*window.Neighbors
 	counters  *counters
 	path      string // the journal's path
+	awaited   awaitedApps
 
 	wake chan struct{} // capacity 1: the inbox is not empty
 	done chan struct{} // closed when run has returned

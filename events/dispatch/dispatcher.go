@@ -12,10 +12,12 @@ import (
 	"github.com/rs/zerolog"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/wake"
+	"github.com/covey-dev/covey/internal/workers"
 )
 
 // Dispatcher processes messages on one node. Create it with New and start it with Run.
@@ -75,8 +77,10 @@ func (d *Dispatcher) Busy() bool {
 // Run leases and processes messages until ctx is done. It then cancels running calls,
 // hands their messages back, and returns when nothing is in flight.
 func (d *Dispatcher) Run(ctx context.Context) error {
-	jobs := newWorkers()
-	defer jobs.wait()
+	writing, release := withGrace(blob.Patient(ctx))
+	defer release()
+	var jobs workers.Group
+	defer jobs.Wait()
 	defer d.drain()
 	taking, stop := context.WithCancel(ctx)
 	defer stop()
@@ -101,8 +105,8 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 			n := slotsFor(w)
 			d.slots.acquire(n)
 			h := d.holdings.join(w.Queue)
-			work := d.prepare(w, h)
-			jobs.run(func() {
+			work := d.prepare(writing, w, h)
+			jobs.Go(func() {
 				defer h.leave()
 				defer d.slots.release(n)
 				work(ctx)
@@ -193,10 +197,11 @@ func brokerBackoff(n uint32) time.Duration {
 }
 
 // prepare tells a holding what a leased batch will need, and returns the function that runs and settles the batch.
-func (d *Dispatcher) prepare(w *events.Work, h *holding) func(context.Context) {
+// writing outlasts that function's context, or a node that stops would not store the results of finished calls.
+func (d *Dispatcher) prepare(writing context.Context, w *events.Work, h *holding) func(context.Context) {
 	kind, app, _, _ := events.Split(w.Queue)
 	if kind == events.KindSend {
-		return func(ctx context.Context) { d.sendAll(ctx, app, w, h) }
+		return func(ctx context.Context) { d.sendAll(ctx, writing, app, w, h) }
 	}
 	if kind.Durable() {
 		h.expect(w, durableCall(w.Tasks[0]))
@@ -209,7 +214,7 @@ func (d *Dispatcher) prepare(w *events.Work, h *holding) func(context.Context) {
 		defer b.end()
 		defer b.room.release()
 		b.callsEnded(b.responseBytes())
-		b.finish(ctx)
+		b.finish(writing)
 	}
 }
 
@@ -285,6 +290,17 @@ func newMetrics(r prometheus.Registerer, p *slots) (*metrics, error) {
 		return float64(p.free)
 	})
 	return m, errors.Join(r.Register(m.settled), r.Register(m.lost), r.Register(free))
+}
+
+// verdictCounts counts messages by their verdict.
+type verdictCounts [eventspb.Verdict_VERDICT_DEAD + 1]float64
+
+func (m *metrics) countSettled(queue string, counts *verdictCounts) {
+	for verdict, n := range counts {
+		if n > 0 {
+			m.settled.WithLabelValues(events.Plain(queue), verdictName(eventspb.Verdict(verdict))).Add(n)
+		}
+	}
 }
 
 func verdictName(v eventspb.Verdict) string {

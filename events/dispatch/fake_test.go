@@ -27,6 +27,7 @@ type fakeBroker struct {
 	// commitTime is how long a commit takes. idlePeer makes another node want what this one offers.
 	commitTime time.Duration
 	idlePeer   bool
+	unhurried  bool
 }
 
 type entry struct {
@@ -131,7 +132,7 @@ func (p *fakeBroker) leaseLocked(req *eventspb.LeaseRequest) (works []*events.Wo
 				e.leaseLost, e.lose = context.WithCancelCause(context.Background())
 				w.Tasks = append(w.Tasks, &events.Task{Revoked: e.leaseLost, Delivery: &eventspb.Delivery{
 					Lease: &eventspb.Lease{Queue: queue, Seq: e.GetSeq(), Attempt: e.GetAttempt()}, Message: e.GetMessage(), LastReason: e.GetReason(), FailedOn: e.GetFailedOn(), Lost: e.GetLost(), Crashes: e.GetCrashes(),
-					AgeMs: time.Now().UnixMilli() - e.GetMessage().GetTimeUnixMs(),
+					AgeMs: time.Now().UnixMilli() - e.GetMessage().GetTimeUnixMs(), Unhurried: p.unhurried,
 				}})
 			}
 		}

@@ -56,3 +56,30 @@ func TestOnlyQuickCallsShareTheirCommits(t *testing.T) {
 		})
 	}
 }
+
+func TestSingleCallsShareTheirCommitsOnlyIfTheyAreUnhurried(t *testing.T) {
+	const calls = 30
+	for unhurried, want := range map[bool]int32{false: calls, true: calls / 3} {
+		t.Run(fmt.Sprint(unhurried), func(t *testing.T) {
+			run(t, func(t *testing.T, b *fixture) {
+				var commits atomic.Int32
+				b.limited(8, time.Microsecond)
+				b.fakeBroker.mu.Lock()
+				b.unhurried = unhurried
+				b.fail = func(txn *eventspb.Txn) error {
+					commits.Add(int32(min(len(txn.GetPuts()), 1)))
+					return nil
+				}
+				b.fakeBroker.mu.Unlock()
+				for i := range calls {
+					b.call(t, fmt.Sprint("r", i), nil)
+					time.Sleep(unhurriedFor * 2 / 5)
+				}
+				time.Sleep(unhurriedFor)
+				if r := b.result(t, fmt.Sprint("r", calls-1)); r.Status != StatusSucceeded || commits.Load() != want {
+					t.Errorf("unhurried %v: %d commits, want %d; the last result is %+v", unhurried, commits.Load(), want, r)
+				}
+			})
+		})
+	}
+}

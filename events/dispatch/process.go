@@ -51,17 +51,13 @@ func (d *Dispatcher) Process(ctx context.Context, w *events.Work) ([]*eventspb.S
 		}
 		verdicts[at] = c.settle
 	}
-	var counts [eventspb.Verdict_VERDICT_DEAD + 1]float64
+	var counts verdictCounts
 	for _, s := range verdicts {
 		if s != nil {
 			counts[s.GetVerdict()]++
 		}
 	}
-	for verdict, n := range counts {
-		if n > 0 {
-			d.metrics.settled.WithLabelValues(events.Plain(w.Queue), verdictName(eventspb.Verdict(verdict))).Add(n)
-		}
-	}
+	d.metrics.countSettled(w.Queue, &counts)
 	return verdicts, nil
 }
 

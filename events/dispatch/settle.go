@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/backoff"
@@ -26,15 +25,11 @@ func withGrace(ctx context.Context) (_ context.Context, release func()) {
 	}
 }
 
-// finish settles a batch that has run. A node that stops meanwhile still stores the results, or
-// finished calls would lose an attempt and run again.
+// finish settles a batch that has run.
 func (b *batch) finish(ctx context.Context) {
-	ctx, release := withGrace(ctx)
-	defer release()
-	// The write must end before its context, or the quota would take it for one that may still commit.
-	ctx, write := events.BeginWrite(blob.Patient(ctx), b.rule.App)
+	ctx, write := events.BeginWrite(ctx, b.rule.App)
 	defer write.End()
-	b.d.settleInGroup(ctx, b.holding, b.queue, b.settlements(ctx))
+	b.d.settleInGroup(ctx, b.holding, b.queue, b.settlements(ctx), b.tasks[0].GetUnhurried())
 }
 
 // settle settles a batch in one transaction. If that is refused, it settles each
@@ -58,9 +53,11 @@ func (d *Dispatcher) settle(ctx context.Context, queue string, all []settlement)
 	}
 	switch {
 	case err == nil:
+		var counts verdictCounts
 		for _, c := range all {
-			d.metrics.settled.WithLabelValues(events.Plain(queue), verdictName(c.settle.GetVerdict())).Inc()
+			counts[c.settle.GetVerdict()]++
 		}
+		d.metrics.countSettled(queue, &counts)
 	case errors.Is(err, events.ErrLeaseLost):
 		d.metrics.lost.WithLabelValues(events.Plain(queue)).Inc()
 	case isRefusal(err) && final(all[0].settle) && len(all[0].appends)+len(all[0].puts) > 0:

@@ -1233,6 +1233,8 @@ type Delivery struct {
 	AgeMs int64 `protobuf:"varint,5,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
 	// How much of age_ms the message was due, and waited for a limit, a key, a priority or its turn.
 	WaitedMs int64 `protobuf:"varint,9,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`
+	// Nothing seems to wait for this call's end, so its outcome may wait briefly to share a commit.
+	Unhurried bool `protobuf:"varint,10,opt,name=unhurried,proto3" json:"unhurried,omitempty"`
 	// The position in the stream that a subscription copied the message from, or 0.
 	Position      uint64 `protobuf:"varint,120,opt,name=position,proto3" json:"position,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1330,6 +1332,13 @@ func (x *Delivery) GetWaitedMs() int64 {
 		return x.WaitedMs
 	}
 	return 0
+}
+
+func (x *Delivery) GetUnhurried() bool {
+	if x != nil {
+		return x.Unhurried
+	}
+	return false
 }
 
 func (x *Delivery) GetPosition() uint64 {
@@ -4320,7 +4329,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	" \x01(\x11R\n" +
 	"extraCalls\x12/\n" +
 	"\x06ending\x18\v \x01(\x0e2\x17.covey.events.v1.EndingR\x06ending\x12\x1b\n" +
-	"\twaited_ms\x18\f \x01(\x03R\bwaitedMs\"\xc3\x02\n" +
+	"\twaited_ms\x18\f \x01(\x03R\bwaitedMs\"\xe1\x02\n" +
 	"\bDelivery\x12,\n" +
 	"\x05lease\x18\x01 \x01(\v2\x16.covey.events.v1.LeaseR\x05lease\x122\n" +
 	"\amessage\x18\x02 \x01(\v2\x18.covey.events.v1.MessageR\amessage\x12\x19\n" +
@@ -4331,7 +4340,9 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x04lost\x18\a \x01(\rR\x04lost\x12\x18\n" +
 	"\acrashes\x18\b \x01(\rR\acrashes\x12\x15\n" +
 	"\x06age_ms\x18\x05 \x01(\x03R\x05ageMs\x12\x1b\n" +
-	"\twaited_ms\x18\t \x01(\x03R\bwaitedMs\x12\x1a\n" +
+	"\twaited_ms\x18\t \x01(\x03R\bwaitedMs\x12\x1c\n" +
+	"\tunhurried\x18\n" +
+	" \x01(\bR\tunhurried\x12\x1a\n" +
 	"\bposition\x18x \x01(\x04R\bposition\"p\n" +
 	"\x05Batch\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x129\n" +
