@@ -191,16 +191,16 @@ func (h *holding) run(place Place, call func(place plugins.Place, leave func()) 
 			return
 		}
 		left = true
-		release(place)
-		h.endCall(!o.wentBack())
+		h.endCall(place, !o.wentBack())
 	}
 	defer leave()
 	return call(place, leave)
 }
 
-func (h *holding) endCall(ran bool) {
+func (h *holding) endCall(place Place, ran bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	release(place) // under the lock, or a lease request could count the place as both free and running
 	h.Running--
 	if !ran {
 		return
