@@ -46,7 +46,7 @@ func (r *rig) offer(t *testing.T, spec *Spec, id string, length time.Duration) (
 			if !errors.Is(err, ErrBacklogged) {
 				t.Fatalf("an event got %v", err)
 			}
-			time.Sleep(20 * time.Millisecond)
+			time.Sleep(21 * time.Millisecond) // not at the same instant as a sample, whose order would be random
 		default:
 			admitted = append(admitted, result)
 		}
