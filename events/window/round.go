@@ -14,7 +14,7 @@ const slack = 10 * time.Millisecond
 const minCalls, minShare, minSpan = 4, 0.35, 25 * time.Millisecond
 
 // firstCalls replaces minCalls in the first round, with which all later ones are compared.
-const firstCalls = 6
+const firstCalls = 5
 
 // If calls differ in length, a sample has manyCalls, or half as many after maxSpan.
 const manyCalls, maxSpan = 20, 2 * time.Second
@@ -163,10 +163,10 @@ func (r *round) result(now time.Time, longest float64) (result, bool) {
 		longest = max(longest, 3*r.longest)
 	}
 	if !r.later && r.began.n > r.took.n/10 { // nothing is known yet about the longest calls
-		longest = 1.5 * r.longest
+		longest = 2 * r.longest
 	}
 	ages := r.began.n*t - r.began.sum
-	if r.began.n > 0 && (ages > r.held || t-r.joined < overdue*max(r.held/r.took.n, longest)) {
+	if r.began.n > 0 && (ages > overdue*r.held || t-r.joined < overdue*max(r.held/r.took.n, longest)) {
 		return result{}, false
 	}
 	ran := r.took.sum / r.held // the part of its age for which a call has run

@@ -100,7 +100,7 @@ func (s *search) grow(r result, l Load) float64 {
 			s.calm = r.high()
 		}
 	}
-	if r.settled > 1.3*r.likely()+slack.Seconds() { // the calls only seem quick, because the pool's line is still growing
+	if r.settled-r.computing(l) > 1.3*r.likely()+slack.Seconds() { // the calls only seem quick, because the pool's line is still growing
 		s.gain = step
 	}
 	timeout := l.Timeout.Seconds()

@@ -140,10 +140,11 @@ func (w *Window) places(now time.Time, l Load) int {
 	if w.probe.running() || w.probe.helped {
 		floor = min(floor, max(floor/4, 2)) // a pool may have fewer places than the cluster has CPUs
 	}
-	before := w.search.last.peak
-	leapt := before > 0 && w.limit > tolerance*before
-	if leapt && w.round.atLeast(now) > tolerance*w.search.tolerated+slack.Seconds() { // the round's result would come too late
-		return max(int(before), floor, 1)
+	if last := w.search.last; last.peak > 0 && w.limit > tolerance*last.peak {
+		sofar := result{peak: w.limit, cpu: last.cpu, mean: w.round.atLeast(now)}
+		if sofar.excess(l) > tolerance*w.search.tolerated { // the round's result would come too late
+			return max(int(last.peak), floor, 1)
+		}
 	}
 	return max(int(w.limit), floor, 1)
 }
