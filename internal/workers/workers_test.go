@@ -4,10 +4,12 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestJobsNeverWaitForEachOtherAndWaitAwaitsThem(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		var g Group
 		var begun, ended atomic.Int32
 		g.Go(func() {})
