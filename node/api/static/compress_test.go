@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -16,6 +17,7 @@ func (textFile) Close() error { return nil }
 func TestCompressionKeepsCachesAndRangesRight(t *testing.T) {
 	t.Parallel()
 	content := strings.Repeat("export const a = 1;\n", 1000)
+	s := NewServer(nil, nil)
 	get := func(name string, header ...string) *httptest.ResponseRecorder {
 		r, w := httptest.NewRequest(http.MethodGet, "/", nil), httptest.NewRecorder()
 		for i := 0; i < len(header); i += 2 {
@@ -23,16 +25,17 @@ func TestCompressionKeepsCachesAndRangesRight(t *testing.T) {
 		}
 		f := &file{ReadSeekCloser: textFile{strings.NewReader(content)}, size: int64(len(content)), etag: "tag"}
 		f.describe(w.Header(), nil)
-		f.send(w, r, name)
+		s.send(w, r, f, name)
 		return w
 	}
 	const accept, browser = "Accept-Encoding", "gzip, deflate, br, zstd"
 	packed := get("app.js", accept, browser)
+	length := strconv.Itoa(packed.Body.Len())
 	unpacker, err := gzip.NewReader(packed.Body)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if text, _ := io.ReadAll(unpacker); string(text) != content || packed.Header().Get("Content-Length") != "" {
+	if text, _ := io.ReadAll(unpacker); string(text) != content || packed.Header().Get("Content-Length") != length {
 		t.Errorf("got %d bytes, and %v", len(text), packed.Header())
 	}
 	for name, c := range map[string]struct {

@@ -9,8 +9,10 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"net/http"
 	"net/url"
 	"os"
@@ -36,16 +38,27 @@ const responseMemory = 64 << 10
 
 // Server serves static files. It is safe for concurrent use.
 type Server struct {
-	Buckets *bucket.Store
-	// Unpack returns the directory with a package's files, which exists until release.
-	Unpack func(ctx context.Context, app, digest string, parts ...string) (dir string, release func(), err error)
+	buckets *bucket.Store
+	unpack  Unpack
+	// digests has the SHA-256 sums of packaged files, and compressed has files in gzip's format.
+	digests, compressed cache
+}
+
+// Unpack returns the directory with a package's files, which exists until release.
+type Unpack func(ctx context.Context, app, digest string, parts ...string) (dir string, release func(), err error)
+
+// NewServer returns a server with empty caches.
+func NewServer(buckets *bucket.Store, unpack Unpack) *Server {
+	return &Server{buckets: buckets, unpack: unpack, digests: cache{limit: maxDigestBytes}, compressed: cache{limit: maxCompressedBytes}}
 }
 
 // file is an open file with its metadata.
 type file struct {
 	io.ReadSeekCloser
-	size     int64
-	etag     string
+	size int64
+	etag string
+	// identity differs for files with different content, even if somebody has given them the same ETag.
+	identity string
 	modified time.Time // zero if unknown
 	headers  map[string]string
 }
@@ -119,7 +132,7 @@ func (s *Server) Serve(w http.ResponseWriter, r *http.Request, wanted Request, a
 			r = r.Clone(r.Context())
 			r.Header.Del("Range") // each range would cost a request to another node
 		}
-		f.send(w, r, candidate)
+		s.send(w, r, f, candidate)
 		return nil
 	}
 	return rest.NotFound("there is no such file")
@@ -187,7 +200,7 @@ func (s *Server) open(ctx context.Context, view *state.View, t *clusterpb.Trigge
 
 // openPackaged opens a file in a folder of a package. Links cannot lead out of the folder.
 func (s *Server) openPackaged(ctx context.Context, app string, code *clusterpb.Artifact, folder, name string) (*file, error) {
-	dir, release, err := s.Unpack(ctx, app, code.GetDigest(), state.PartDigests(code)...)
+	dir, release, err := s.unpack(ctx, app, code.GetDigest(), state.PartDigests(code)...)
 	if err != nil {
 		return nil, err
 	}
@@ -204,12 +217,40 @@ func (s *Server) openPackaged(ctx context.Context, app string, code *clusterpb.A
 	if err != nil || !info.Mode().IsRegular() {
 		return nil, errors.Join(cmp.Or(err, fs.ErrNotExist), f.Close())
 	}
-	tag := sha256.Sum256([]byte(path.Join(code.GetDigest(), path.Join(state.PartDigests(code)...), folder, name)))
-	return &file{ReadSeekCloser: f, size: info.Size(), etag: hex.EncodeToString(tag[:16])}, nil
+	place := strings.Join(append([]string{folder, name, code.GetDigest()}, state.PartDigests(code)...), "\x00")
+	sum, err := s.digestOf(ctx, place, f)
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return &file{ReadSeekCloser: f, size: info.Size(), etag: hex.EncodeToString(sum[:16]), identity: string(sum)}, nil
+}
+
+// digestOf returns the SHA-256 sum of the file at a place in a package. It leaves the file's offset as it is.
+func (s *Server) digestOf(ctx context.Context, place string, f io.ReaderAt) ([]byte, error) {
+	hash := func(to io.Writer) error {
+		h := sha256.New()
+		if _, err := io.Copy(h, io.NewSectionReader(f, 0, math.MaxInt64)); err != nil {
+			return fmt.Errorf("read a static file: %w", err)
+		}
+		_, err := to.Write(h.Sum(nil))
+		return err
+	}
+	key := sha256.Sum256([]byte(place)) // a package may have a hundred parts
+	sum, release := s.digests.get(ctx, string(key[:]), sha256.Size, hash)
+	defer release()
+	if sum != nil {
+		return sum, nil
+	}
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	var own bytes.Buffer
+	err := hash(&own)
+	return own.Bytes(), err
 }
 
 func (s *Server) openObject(ctx context.Context, in bucket.Bucket, prefix, name string, public bool) (*file, error) {
-	o, err := s.Buckets.Get(ctx, in, path.Join(prefix, name))
+	o, err := s.buckets.Get(ctx, in, path.Join(prefix, name))
 	if errors.Is(err, bucket.ErrNotFound) || errors.Is(err, bucket.ErrBadKey) {
 		return nil, fs.ErrNotExist
 	} else if err != nil {
@@ -220,9 +261,14 @@ func (s *Server) openObject(ctx context.Context, in bucket.Bucket, prefix, name 
 		return nil, fs.ErrNotExist
 	}
 	content := &objectReader{size: o.GetBytes(), open: func(offset int64) io.ReadCloser {
-		return s.Buckets.Read(ctx, o, offset, o.GetBytes()-offset)
+		return s.buckets.Read(ctx, o, offset, o.GetBytes()-offset)
 	}}
-	return &file{ReadSeekCloser: content, size: o.GetBytes(), etag: o.GetEtag(), modified: o.Modified, headers: o.GetHeaders()}, nil
+	return fileOf(in, o, content), nil
+}
+
+func fileOf(in bucket.Bucket, o *bucket.Object, content io.ReadSeekCloser) *file {
+	identity := fmt.Sprintf("%s %q %d %s", in.StoredName(), o.Key, o.Revision, o.GetEtag())
+	return &file{ReadSeekCloser: content, size: o.GetBytes(), etag: o.GetEtag(), identity: identity, modified: o.Modified, headers: o.GetHeaders()}
 }
 
 // objectReader makes an object seekable. It opens a stream at the first read after a seek.

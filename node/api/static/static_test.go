@@ -36,7 +36,7 @@ func TestOnlyTheVisibleFilesOfTheFolderAreServed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &Server{Unpack: func(context.Context, string, string, ...string) (string, func(), error) { return dir, func() {}, nil }}
+	s := NewServer(nil, func(context.Context, string, string, ...string) (string, func(), error) { return dir, func() {}, nil })
 	for name, want := range map[string]string{
 		"":               "200 index.html",
 		"about":          "200 about.html",
