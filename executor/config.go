@@ -31,6 +31,8 @@ type Config struct {
 	// DataDir is the node's data directory; logs go to DataDir/logs. Required,
 	// absolute.
 	DataDir string
+	// CacheDir is that of [runtimes.Config]. Optional.
+	CacheDir string
 	// Node is this node's id, which is passed to functions. Required.
 	Node string
 

@@ -95,7 +95,7 @@ func New(cfg Config) (*Executor, error) {
 	var e *Executor
 	pool, err := runtimes.New(runtimes.Config{
 		Authorities: cfg.Authorities, JavaTrust: cfg.JavaTrust,
-		DataDir: cfg.DataDir, Sandbox: cfg.Sandbox, Code: cfg.Code, Runtimes: cfg.Runtimes, Logger: cfg.Logger,
+		DataDir: cfg.DataDir, CacheDir: cfg.CacheDir, Sandbox: cfg.Sandbox, Code: cfg.Code, Runtimes: cfg.Runtimes, Logger: cfg.Logger,
 		Charge: func(p *sandbox.Process) { e.chargeHelper(p) },
 	})
 	if err != nil {

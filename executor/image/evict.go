@@ -78,11 +78,13 @@ func (s *Store) trim(wanted Space) {
 	}
 	allowed := min(s.limits.unusedBytes, (free+kept-keepFree-wanted.Bytes)/2)
 	var trash []string
-	older := func(a, b string) int { // a restart forgets the uses
+	count := len(unused)
+	older := func(a, b string) int { // a restart forgets the uses, except in a cache
 		return cmp.Or(cmp.Compare(unused[a].used, unused[b].used), unused[b].Height-unused[a].Height)
 	}
 	for _, name := range slices.SortedFunc(maps.Keys(unused), older) {
 		fits := kept <= allowed && inodes >= 2*keepInodes+wanted.Inodes
+		fits = fits && (s.limits.unusedLayers == 0 || count <= s.limits.unusedLayers)
 		if fits && links <= maxUnusedLinks {
 			break
 		}
@@ -97,6 +99,7 @@ func (s *Store) trim(wanted Space) {
 			code -= unused[name].Bytes
 			links -= unused[name].Entries - unused[name].Inodes
 		}
+		count--
 		kept = kept - unused[name].Bytes
 		inodes = inodes + unused[name].Inodes
 		delete(s.layers, name)

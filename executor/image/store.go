@@ -50,6 +50,7 @@ type Store struct {
 	boot       string // see bootStamp
 	limits     limits
 	free       func() (bytes, inodes int64)
+	lock       *os.File // held until Close by a store from OpenCache
 
 	ctx       context.Context // ends with Close, and all work with it
 	cancel    context.CancelCauseFunc
@@ -98,7 +99,10 @@ func (l *layer) space() Space { return Space{Bytes: l.Bytes, Inodes: l.Inodes} }
 
 // Open returns a store with the complete layers that cfg.Dir holds from this boot of the
 // machine. It deletes the rest in the background. The caller must close the store.
-func Open(cfg Config) (s *Store, err error) {
+func Open(cfg Config) (*Store, error) { return open(cfg, "") }
+
+// open also deletes the layers that were made with another program.
+func open(cfg Config, program string) (s *Store, err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("open image store: %w", err)
@@ -124,7 +128,7 @@ func Open(cfg Config) (s *Store, err error) {
 		return nil, err
 	}
 	s = &Store{
-		cfg: cfg, privileged: os.Geteuid() == 0, boot: bootStamp(cfg.Dir),
+		cfg: cfg, privileged: os.Geteuid() == 0, boot: bootStamp(cfg.Dir) + program,
 		limits: limits, free: func() (int64, int64) { return diskFree(cfg.Dir) },
 		unpacking: make(chan struct{}, maxUnpacking), released: make(chan struct{}, 1),
 		images: map[string]*entry{}, layers: map[string]*layer{}, turns: map[string]chan struct{}{},
@@ -160,8 +164,12 @@ func bootStamp(dir string) string {
 func (s *Store) Close() {
 	s.mu.Lock() // Acquire starts no work after this
 	s.cancel(errClosed)
+	isCache := s.lock != nil
 	s.mu.Unlock()
 	s.work.Wait()
+	if isCache {
+		s.closeCache()
+	}
 }
 
 // Dir returns the absolute path of the directory that holds the layers.
@@ -388,6 +396,12 @@ func (s *Store) release(e *entry) {
 	if e.refs > 0 {
 		return
 	}
+	s.touchLocked(e)
+	wake.Up(s.released)
+}
+
+// touchLocked makes e the most recently used entry.
+func (s *Store) touchLocked(e *entry) {
 	// Upper layers count as older, so that they are evicted before the layers they need.
 	for _, name := range slices.Backward(e.names) {
 		if l := s.layers[name]; l != nil {
@@ -397,5 +411,4 @@ func (s *Store) release(e *entry) {
 	}
 	s.clock++
 	e.used = s.clock
-	wake.Up(s.released)
 }

@@ -38,6 +38,7 @@ type limits struct {
 	remembered     int64 // directories and whiteouts of a layer, which are held in memory
 	steps          int64 // lookups for a layer, which links could multiply
 	unusedBytes    int64 // of the layers that no instance is using
+	unusedLayers   int   // their number, or 0 for any
 }
 
 // defaultLimits allows images as large as Lambda does.

@@ -143,7 +143,7 @@ func namesClass(handler string) bool {
 // cache returns what a runtime prepares for a function, or nil. That may run the function's
 // code, so no other app gets the result.
 func (p *Pool) cache(ctx context.Context, rt *Runtime, f Function, in files, effort effort) *image.Dir {
-	key := fmt.Sprintf("cache %q", []string{f.App, f.Handler, rt.Name, rt.tools.id, fileStamp(rt.Program.Stat())})
+	key := fmt.Sprintf("cache %q", []string{f.App, f.Handler, rt.Name, rt.Version, rt.tools.id, fileStamp(rt.Program.Stat())})
 	r := image.Recipe{App: f.App, Key: key, From: []*image.Dir{in.code}, Compiles: true}
 	setup := &plugins.Setup{Handler: f.Handler, Code: sandbox.TaskDir, Cache: sandbox.CacheDir, Memory: prepareMemory, Concurrency: 1, Preparing: true}
 	if in.shared != nil && rt.mustPrepare(f.Handler) { // it is on Java's class path

@@ -35,11 +35,13 @@ func (t toolchain) path() string {
 	return strings.Join(append(slices.Clip(t.bin), cmp.Or(t.env["PATH"], systemPath)), ":")
 }
 
-// stamp changes when an upgrade replaces one of the node's own interpreters.
+// stamp changes when an upgrade replaces one of the node's own interpreters, or when a developer switches to another.
 func (t toolchain) stamp() (stamp string) {
 	for _, dir := range filepath.SplitList(t.path()) {
 		for _, name := range []string{"python3", "node", "java", "dotnet"} {
-			stamp += fileStamp(os.Stat(filepath.Join(dir, name)))
+			// Nix gives all files the same time, and the launchers of two versions may have the same size.
+			path, _ := filepath.EvalSymlinks(filepath.Join(dir, name)) // it is "" for a missing one
+			stamp += path + fileStamp(os.Stat(path))
 		}
 	}
 	return stamp
