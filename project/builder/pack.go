@@ -22,7 +22,9 @@ import (
 	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/project"
+	"github.com/covey-dev/covey/project/manifest"
 	"github.com/covey-dev/covey/project/npm"
+	"github.com/covey-dev/covey/project/tool"
 )
 
 // dependencies says where a language's packages are declared, and where they go.
@@ -122,28 +124,108 @@ func (t *target) archives(ctx context.Context, deps []dependencies, opts Options
 // pack writes the archives for one platform, and reports whether it added native code.
 func (t *target) pack(ctx context.Context, a *Artifact, deps []dependencies, p wire.Platform, opts Options) (native bool, err error) {
 	if t.goBuild != "" {
-		if err := compile(ctx, filepath.Join(t.path, t.goBuild), a.Path+".bin", p, opts); err != nil {
+		program, err := compile(ctx, filepath.Join(t.path, t.goBuild), p, opts)
+		if err != nil {
 			return false, err
 		}
-		if t.generated[bootstrap], err = os.ReadFile(a.Path + ".bin"); err != nil {
+		if t.generated[bootstrap], err = os.ReadFile(program); err != nil {
 			return false, err
 		}
 	}
-	own, installed, native, err := t.collect(ctx, deps, p, opts.Output)
+	trees, err := t.install(ctx, deps, p, opts)
 	if err != nil {
 		return false, err
 	}
+	native = t.goBuild != ""
+	var installations []string
+	for _, tree := range trees {
+		native = native || tree.Native
+		installations = append(installations, tree.ID, tree.into)
+	}
+	shared := opts.shared()
+	if len(t.layers) > 0 {
+		shared = nil
+	}
+	generated := t.generatedDigest()
+	made, err := once(shared, func() (packed, error) { return t.packFiles(ctx, a.Path, trees, generated, p, opts) },
+		"pack", t.listDigest(), generated, installations)
+	if err != nil {
+		return false, err
+	}
+	made.OS = a.OS
+	made.Arch = a.Arch
+	*a = made.Artifact
+	t.hazards = append(t.hazards, made.hazards...)
+	return native, nil
+}
+
+// packed is a package, and the hazards of its installed files.
+type packed struct {
+	Artifact
+	hazards []manifest.Hazard
+}
+
+// packFiles writes the archive of the code to a path, and finds the digests of the other parts.
+func (t *target) packFiles(ctx context.Context, to string, trees []installedTree, generated string, p wire.Platform, opts Options) (made packed, _ error) {
+	own, installed, hazards := t.collect(trees)
 	code, groups, err := split(own, installed)
 	if err != nil {
-		return false, t.inputError(err)
+		return made, t.inputError(err)
 	}
-	a.describe(code, groups)
-	if a.Parts, err = packParts(ctx, groups, opts, time.Now()); err != nil {
-		return false, fmt.Errorf("pack %s: %w", t.path, err)
+	made = packed{Artifact{Path: to}, hazards}
+	made.describe(code, groups)
+	now := time.Now()
+	if made.Parts, err = packParts(ctx, groups, opts, now); err == nil {
+		made.Blob, err = t.packCode(to, code, generated, p, opts, now)
 	}
-	f, err := os.Create(a.Path)
 	if err != nil {
-		return false, fmt.Errorf("pack code: %w", err)
+		return made, fmt.Errorf("pack %s: %w", t.path, err)
+	}
+	return made, nil
+}
+
+// minKeptCode is the size from which compressing a function's code takes longer than finding it in the build cache.
+const minKeptCode = 128 << 10
+
+// packCode is writeCode, but takes a large archive from the build cache if none of its files has changed.
+func (t *target) packCode(to string, code []entry, generated string, p wire.Platform, opts Options, now time.Time) (wire.Blob, error) {
+	size := weightOf(code)
+	for _, content := range t.generated {
+		size += int64(len(content))
+	}
+	var kept, before, record string
+	if size >= minKeptCode {
+		text, changed, err := stamp(code)
+		if err == nil && now.Sub(changed) > racyTime { // writeCode reports a missing file
+			before = text
+			record = recordOf("code " + before + generated)
+			kept = keptDir(append([]string{"code", project.RealPath(t.path), t.goBuild, p.Arch}, slices.Sorted(maps.Keys(t.generated))...)...)
+		}
+	}
+	if restore(kept, before+generated, to) {
+		if blob, found := recall(record, to); found {
+			return blob, nil
+		}
+	}
+	if err := t.writeCode(to, code); err != nil {
+		return wire.Blob{}, err
+	}
+	if kept == "" {
+		return HashFile(to)
+	}
+	if after, _, err := stamp(code); err != nil || after != before {
+		return HashFile(to)
+	}
+	keep(to, kept, before+generated)
+	return hashInto(record, to, opts)
+}
+
+// writeCode writes an archive of the generated files and the entries.
+func (t *target) writeCode(to string, code []entry) error {
+	_ = os.Remove(to) // an earlier one may be a link into the cache
+	f, err := os.Create(to)
+	if err != nil {
+		return err
 	}
 	w := archive.NewWriter(f)
 	for _, name := range slices.Sorted(maps.Keys(t.generated)) {
@@ -155,10 +237,7 @@ func (t *target) pack(ctx context.Context, a *Artifact, deps []dependencies, p w
 	for i := 0; i < len(code) && err == nil; i++ {
 		err = code[i].addTo(w)
 	}
-	if err := errors.Join(err, w.Close(), f.Close()); err != nil {
-		return false, fmt.Errorf("pack %s: %w", t.path, err)
-	}
-	return native || t.goBuild != "", nil
+	return errors.Join(err, w.Close(), f.Close())
 }
 
 // entries returns the target's own files.
@@ -176,29 +255,42 @@ func (t *target) entries() (all []entry) {
 	return all
 }
 
-// collect installs the dependencies. It returns the target's own files and those of the dependencies and the layers,
-// and reports whether the dependencies have native code. Of the files with one name, the package gets the first.
-func (t *target) collect(ctx context.Context, deps []dependencies, p wire.Platform, output io.Writer) (own, installed []entry, native bool, _ error) {
-	own = t.entries()
+// installedTree is an installation with its directory in the cache, and its place in the package.
+type installedTree struct {
+	installation
+	dir, into string
+}
+
+// install installs the dependencies.
+func (t *target) install(ctx context.Context, deps []dependencies, p wire.Platform, opts Options) (trees []installedTree, _ error) {
 	for _, d := range deps {
-		dir, err := Install(ctx, d.project, d.language, t.command, p, output)
+		dir, err := once(opts.shared(), func() (string, error) { return Install(ctx, d.project, d.language, t.command, p, opts.Output) },
+			"install", d.project, d.language, t.command, p.OS, p.Arch, p.Versions, tool.Variables(ctx))
 		if err != nil {
-			return nil, nil, false, err
+			return nil, err
 		} else if dir == "" {
 			continue
 		}
 		if notes, _ := project.ReadText(filepath.Dir(dir), notesFile); notes != "" {
-			project.Sayf(output, "%s", strings.TrimSpace(notes))
+			project.Sayf(opts.Output, "%s", strings.TrimSpace(notes))
 		}
-		list, err := listInstalled(dir)
+		list, err := once(opts.shared(), func() (installation, error) { return listInstalled(dir) }, "installed", dir)
 		if err != nil {
-			return nil, nil, false, fmt.Errorf("read the build cache: %w; delete %s", err, filepath.Dir(dir))
+			return nil, fmt.Errorf("read the build cache: %w; delete %s", err, filepath.Dir(dir))
 		}
-		native = native || list.Native
-		from := &fileSet{path: dir, files: os.DirFS(dir), id: list.ID}
-		t.hazards = append(t.hazards, localPackageHazards(from.files, list.Files)...)
+		trees = append(trees, installedTree{list, dir, d.into})
+	}
+	return trees, nil
+}
+
+// collect returns the target's own files, and those of the dependencies and the layers. Of the files with one name, the package gets the first.
+func (t *target) collect(trees []installedTree) (own, installed []entry, hazards []manifest.Hazard) {
+	own = t.entries()
+	for _, d := range trees {
+		from := &fileSet{path: d.dir, files: os.DirFS(d.dir), id: d.ID}
+		hazards = append(hazards, localPackageHazards(from.files, d.Files)...)
 		packages := map[string]bool{}
-		for _, f := range list.Files {
+		for _, f := range d.Files {
 			packages[packageOf(f.Name)] = true
 			installed = append(installed, from.entry(f, d.into))
 		}
@@ -213,7 +305,7 @@ func (t *target) collect(ctx context.Context, deps []dependencies, p wire.Platfo
 	for name := range t.generated {
 		taken[name] = true
 	}
-	return withoutTaken(own, taken), withoutTaken(installed, taken), native, nil
+	return withoutTaken(own, taken), withoutTaken(installed, taken), hazards
 }
 
 // withoutTaken drops the entries whose names are taken, and takes those of the others.

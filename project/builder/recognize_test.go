@@ -106,7 +106,7 @@ func TestAJarBringsItsClassPath(t *testing.T) {
 func TestCommandsSelectTheProgramToCompile(t *testing.T) {
 	t.Parallel()
 	s, _ := loadOne(testenv.Tree(t, map[string]string{"go.mod": "module a.com/shop/v2\n", "main.go": "package main", "cmd/bootstrap/a.go": "", "cmd/api/a.go": "", "hello/main.go": ""}))
-	module, err := s.target(t.TempDir())
+	module, err := s.target(Options{Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -33,7 +33,7 @@ func TestIntegrationWorkspaceNeedsNoCopyOfTheSDK(t *testing.T) {
 		"go.work": "go 1.25\nuse ./echo\n", "echo/go.mod": "module echo\ngo 1.25\n",
 		"echo/main.go": `package main; import covey "` + goSDKModule + `"; func main() { covey.Serve(nil) }`,
 	})
-	if err := compile(t.Context(), root+"/echo", t.TempDir()+"/out", wire.Platform{OS: "linux", Arch: runtime.GOARCH}, Options{Output: io.Discard}); err != nil {
+	if _, err := compile(t.Context(), root+"/echo", wire.Platform{OS: "linux", Arch: runtime.GOARCH}, Options{Dir: t.TempDir(), Output: io.Discard}); err != nil {
 		t.Error(err)
 	}
 }
@@ -45,7 +45,7 @@ func TestIntegrationBuildThatNeedsCgoSaysSo(t *testing.T) {
 		"go.mod": "module f\ngo 1.26.0\n", "main.go": `package main; import "f/vips"; func main() { vips.Resize() }`,
 		"vips/vips.go": "package vips\nimport \"C\"\nfunc Resize() {}",
 	})
-	err := compile(t.Context(), dir, t.TempDir()+"/out", wire.Platform{OS: "linux", Arch: runtime.GOARCH}, Options{Output: io.Discard})
+	_, err := compile(t.Context(), dir, wire.Platform{OS: "linux", Arch: runtime.GOARCH}, Options{Dir: t.TempDir(), Output: io.Discard})
 	if err == nil || !strings.Contains(err.Error(), "without cgo, which f/vips uses") {
 		t.Errorf("got %v", err)
 	}
@@ -60,7 +60,7 @@ func TestIntegrationBuildThatGetsAStubForCgoSaysSo(t *testing.T) {
 		"sqlite/stub.go":   "//go:build !cgo\n\npackage sqlite\nfunc Open() { panic(0) }",
 	})
 	var said strings.Builder
-	err := compile(t.Context(), dir, t.TempDir()+"/out", wire.Platform{OS: "linux", Arch: runtime.GOARCH}, Options{Output: &said})
+	_, err := compile(t.Context(), dir, wire.Platform{OS: "linux", Arch: runtime.GOARCH}, Options{Dir: t.TempDir(), Output: &said})
 	if err != nil || !strings.Contains(said.String(), "warning: Covey builds without cgo, which f/sqlite uses") {
 		t.Errorf("got %v and %q", err, &said)
 	}

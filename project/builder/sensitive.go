@@ -24,6 +24,16 @@ const DatabaseWaiver = "database:"
 // vendored matches the files of dependencies, which often contain test keys and reference data.
 var vendored = regexp.MustCompile(`(^|/)(node_modules|vendor|site-packages|botocore)/`)
 
+// sharedHazards is fileHazards, but reads the files of a folder once for all functions that package them.
+func (s *Source) sharedHazards(ctx context.Context, t *target, traits runtimeinfo.Traits, opts Options) []manifest.Hazard {
+	if len(opts.Public) > 0 {
+		return s.fileHazards(ctx, t, traits, opts.Public)
+	}
+	all, _ := once(opts.shared(), func() ([]manifest.Hazard, error) { return s.fileHazards(ctx, t, traits, nil), nil },
+		"hazards", s.Dir, t.listDigest(), traits.Code, traits.WebServer)
+	return all
+}
+
 // fileHazards checks the files of a package, of which public routes serve some folders.
 func (s *Source) fileHazards(ctx context.Context, t *target, traits runtimeinfo.Traits, public []string) (all []manifest.Hazard) {
 	if traits.Code == runtimeinfo.Binary { // the package is only the program
