@@ -75,24 +75,37 @@ func isObject(arg string) bool {
 
 // copyCommand is `covey object copy`.
 func (g objectCommands) copyCommand() *cobra.Command {
-	return &cobra.Command{
-		Use: "copy FROM TO", Short: "Upload a file or download an object",
-		Long: `Upload a file or download an object. One argument is [APP/]BUCKET:KEY. The other is a
+	var recursive bool
+	cmd := &cobra.Command{
+		Use: "copy FROM TO", Short: "Upload files or download objects",
+		Long: `Upload files or download objects. One argument is [APP/]BUCKET:KEY. The other is a
 file, or - for standard input or output. If TO is a directory or a key that ends in /,
-the copy keeps its base name.`,
-		Example:    "  covey object copy cat.jpg photos:pets/cat.jpg\n  covey object copy photos:pets/cat.jpg .",
+the copy keeps its base name.
+
+If FROM is a directory or a key that ends in /, everything below it is copied into TO, in
+parallel. Files and objects of the same name are replaced, and symbolic links are skipped.`,
+		Example: "  covey object copy cat.jpg photos:pets/cat.jpg\n  covey object copy photos:pets/cat.jpg .\n" +
+			"  covey object copy ./holiday photos:2026/holiday/\n  covey object copy photos:2026/ ./backup",
 		Args:       exactly(2, "FROM and TO"),
 		SuggestFor: []string{"get", "put"},
 		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			from, to := args[0], args[1]
 			switch {
-			case isObject(args[0]) == isObject(args[1]):
+			case isObject(from) == isObject(to):
 				return usagef("one argument must be BUCKET:KEY and the other a file")
-			case isObject(args[0]):
-				return g.download(cmd, c, args[0], args[1])
+			case isObject(from) && (recursive || strings.HasSuffix(from, "/")):
+				return g.downloadTree(cmd.Context(), c, from, to)
+			case isObject(from):
+				return g.download(cmd, c, from, to)
 			}
-			return g.put(cmd, c, args[0], args[1])
+			if info, err := os.Stat(from); err == nil && info.IsDir() && from != "-" {
+				return g.putTree(cmd.Context(), c, from, to)
+			}
+			return g.put(cmd, c, from, to)
 		}),
 	}
+	cmd.Flags().BoolVarP(&recursive, "recursive", "r", false, "download everything below the key, or all of BUCKET:, even without a final /")
+	return cmd
 }
 
 // put uploads a file or standard input.

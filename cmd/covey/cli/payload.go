@@ -63,30 +63,38 @@ func (in *payloadFlags) declaresJSON() bool {
 // copyTo writes the payload to w. If it exceeds usualMaxBody, copyTo calls limit, and stops reading
 // beyond that many bytes. A limit of 0 means any size.
 func (in *payloadFlags) copyTo(w io.Writer, cmd *cobra.Command, limit func() (int64, error)) error {
-	from := cmd.InOrStdin()
-	switch {
-	case cmd.Flags().Changed("data") && in.file != "":
-		return usagef("--data and --file cannot be used together")
-	case cmd.Flags().Changed("data"):
-		from = strings.NewReader(in.data)
-	case in.fromFile():
-		f, err := os.Open(in.file)
-		if err != nil {
-			return usagef("read the payload: %w", err)
-		}
-		defer f.Close() // read-only
-		from = f
-	case in.file == "" && terminal(from):
-		return nil
+	from, closeInput, err := in.open(cmd)
+	if err != nil || from == nil {
+		return err
 	}
+	defer closeInput()
 	if in.declaresJSON() {
 		from = textfile.NewReader(from)
 	}
-	err := copyWithin(w, from, limit)
+	err = copyWithin(w, from, limit)
 	if errors.Is(err, textfile.ErrEncoding) {
 		return usagef("read the payload as JSON: %w, or send its bytes with --content-type application/octet-stream", err)
 	}
 	return err
+}
+
+// open returns the payload, or nil if there is none.
+func (in *payloadFlags) open(cmd *cobra.Command) (_ io.Reader, closeInput func(), _ error) {
+	switch {
+	case cmd.Flags().Changed("data") && in.file != "":
+		return nil, nil, usagef("--data and --file cannot be used together")
+	case cmd.Flags().Changed("data"):
+		return strings.NewReader(in.data), func() {}, nil
+	case in.fromFile():
+		f, err := os.Open(in.file)
+		if err != nil {
+			return nil, nil, usagef("read the payload: %w", err)
+		}
+		return f, func() { _ = f.Close() }, nil // read-only
+	case in.file == "" && terminal(cmd.InOrStdin()):
+		return nil, func() {}, nil
+	}
+	return cmd.InOrStdin(), func() {}, nil
 }
 
 // copyWithin is the part of copyTo that enforces the limit.
@@ -171,9 +179,7 @@ func (in *payloadFlags) setPayload(cmd *cobra.Command, c *client.Client, call *c
 		call.Body = payload.memory
 	} else {
 		call.Size = payload.size
-		call.Open = func() (io.ReadCloser, error) {
-			return io.NopCloser(io.NewSectionReader(payload.file, 0, payload.size)), nil
-		}
+		call.Open = func() (io.ReadCloser, error) { return io.NopCloser(payload.reader()), nil }
 	}
 	return payload.close, nil
 }
@@ -201,6 +207,14 @@ func (s *spool) Write(p []byte) (_ int, err error) {
 		}
 	}
 	return s.file.Write(p)
+}
+
+// reader reads all that has been written.
+func (s *spool) reader() io.Reader {
+	if s.file == nil {
+		return bytes.NewReader(s.memory)
+	}
+	return io.NewSectionReader(s.file, 0, s.size)
 }
 
 func (s *spool) close() {
