@@ -14,14 +14,24 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
+	"unicode/utf8"
+
+	jsonv2 "github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
 )
 
 const (
 	// scanBuffer is how much a reader holds, unless a line is longer. maxStoredLine bounds an encoded line.
 	scanBuffer, maxStoredLine = 64 << 10, 1 << 20
+	// usualLine is more than most stored lines take.
+	usualLine = 1 << 10
 	// maxDisorder is how much older a line may be than one before it, as after the clock was corrected.
 	maxDisorder = time.Minute
 )
+
+// asStored accepts all that a function may have put into a line's fields.
+var asStored = jsonv2.JoinOptions(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
 
 // visitor receives a line and its offset in its segment, and returns false to stop.
 type visitor = func(line Line, offset int64) bool
@@ -53,11 +63,7 @@ func (l *functionLog) tailStart(ctx context.Context, at, end position, q *Query)
 	start := end
 	missing := q.Tail
 	for _, number := range slices.Backward(numbers) {
-		var offsets []int64
-		_, err := s.scanFile(l.path(number), at.from(number), end.within(number), func(_ Line, offset int64) bool {
-			offsets = append(offsets, offset)
-			return true
-		})
+		offsets, err := s.lastOffsets(l.path(number), at.from(number), end.within(number), missing)
 		if len(offsets) > 0 {
 			start = position{number, offsets[max(len(offsets)-missing, 0)]}
 		}
@@ -67,6 +73,26 @@ func (l *functionLog) tailStart(ctx context.Context, at, end position, q *Query)
 		}
 	}
 	return start, nil
+}
+
+// lastOffsets returns the offsets of the matching lines in a part of a file. It may leave out all but the last count.
+func (s *scanner) lastOffsets(path string, from, to int64, count int) (offsets []int64, err error) {
+	note := func(_ Line, offset int64) bool {
+		offsets = append(offsets, offset)
+		return true
+	}
+	if info, err := os.Stat(path); err == nil {
+		to = min(to, info.Size())
+	}
+	// The end usually has enough. If it begins within a line, that part does not decode.
+	if usual := int64(count) * usualLine; usual < (to-from)/4 {
+		if _, err = s.scanFile(path, to-usual, to, note); err != nil || len(offsets) >= count {
+			return offsets, err
+		}
+		offsets = nil
+	}
+	_, err = s.scanFile(path, from, to, note)
+	return offsets, err
 }
 
 // from returns where a segment begins for a reader that starts at p.
@@ -122,19 +148,22 @@ func firstTime(path string) time.Time {
 type scanner struct {
 	q *Query
 	// needle is in every stored line that matches, or empty. With folds, that holds in lower case.
-	needle      []byte
-	folds       bool
+	needle []byte
+	folds  bool
+	// foldsAll means that the needle has letters beyond ASCII.
+	foldsAll    bool
 	buf, folded []byte
 }
 
 func newScanner(q *Query) *scanner {
 	s := &scanner{q: q}
-	switch word := longestPlainWord(q.Text); {
+	switch word := longestPlainWord(strings.ToLower(q.Text)); {
 	case q.RequestID != "":
 		s.needle = []byte(longestPlainWord(q.RequestID))
 	case word != "":
-		s.needle = []byte(strings.ToLower(word))
+		s.needle = []byte(word)
 		s.folds = true
+		s.foldsAll = utf8.RuneCountInString(word) < len(word)
 	case severity(q.Level) > 0:
 		s.needle = []byte(`"level":"`)
 	}
@@ -143,13 +172,25 @@ func newScanner(q *Query) *scanner {
 
 // longestPlainWord returns the longest part of text that JSON stores unchanged, and that is in one field.
 func longestPlainWord(text string) (longest string) {
-	special := func(c rune) bool { return c <= ' ' || c > '~' || strings.ContainsRune(`"\`, c) }
+	special := func(c rune) bool {
+		return c <= ' ' || strings.ContainsRune("\"\\\u2028\u2029\ufffd", c) || hasCapitalOfOtherSize(c)
+	}
 	for word := range strings.FieldsFuncSeq(text, special) {
 		if len(word) > len(longest) {
 			longest = word
 		}
 	}
 	return longest
+}
+
+// hasCapitalOfOtherSize reports whether a letter beyond ASCII is the lower case of one that fold leaves as it is, as ß is of ẞ.
+func hasCapitalOfOtherSize(c rune) bool {
+	for other := unicode.SimpleFold(c); c >= utf8.RuneSelf && other != c; other = unicode.SimpleFold(other) {
+		if unicode.ToLower(other) == c && utf8.RuneLen(other) != utf8.RuneLen(c) {
+			return true
+		}
+	}
+	return false
 }
 
 // scanFile visits the matching lines between two offsets. A file that was deleted has none.
@@ -208,7 +249,7 @@ func (s *scanner) scanBlock(block []byte, offset int64, visit visitor) bool {
 			continue
 		}
 		var line Line
-		if json.Unmarshal(raw, &line) == nil && s.q.Match(&line) && !visit(line, offset+int64(start)) {
+		if jsonv2.Unmarshal(raw, &line, asStored) == nil && s.q.Match(&line) && !visit(line, offset+int64(start)) {
 			return false
 		}
 	}
@@ -221,13 +262,23 @@ func hasInfoLevel(raw []byte) bool {
 	return bytes.HasPrefix(level, []byte(`info"`))
 }
 
-// fold returns block with ASCII's letters in lower case. The result is valid until the next call.
+// fold returns block with its letters in lower case, and at the same offsets. The result is valid until the next call.
 func (s *scanner) fold(block []byte) []byte {
 	s.folded = append(s.folded[:0], block...)
 	for i, c := range s.folded {
 		if c-'A' <= 'Z'-'A' {
 			s.folded[i] = c + 'a' - 'A'
 		}
+	}
+	for i := 0; s.foldsAll && i < len(s.folded); i++ {
+		if s.folded[i] < utf8.RuneSelf {
+			continue
+		}
+		c, size := utf8.DecodeRune(s.folded[i:])
+		if lower := unicode.ToLower(c); lower != c && utf8.RuneLen(lower) == size {
+			utf8.EncodeRune(s.folded[i:], lower)
+		}
+		i += size - 1
 	}
 	return s.folded
 }

@@ -3,6 +3,7 @@ package logs
 import (
 	"fmt"
 	"os/exec"
+	"slices"
 	"testing"
 	"time"
 )
@@ -16,6 +17,37 @@ func TestWindowLimitsTheSearchToTheEndOfTheLog(t *testing.T) {
 		got := query(t, s, Query{App: "default", Function: "hello", Tail: 10, Window: 4000})
 		if len(got) != min(n+1, 3) {
 			t.Fatalf("found %d of %d lines", len(got), n+1)
+		}
+	}
+}
+
+func TestASearchFindsTextInAnyScriptAndCase(t *testing.T) {
+	t.Parallel()
+	s := testStore(t, nil)
+	messages := []string{"ОШИБКА сети", "ошибка", "STRAẞE", "straße 7", "5 \u2126", "接続エラー", "a\u2028b", "Ⱥ Émile", "plain"}
+	for _, message := range messages {
+		s.function("default", "hello").append([]Line{{Time: time.Now(), Message: message, Fields: []byte(`{"k":1,"k":"` + "\xff" + `"}`)}})
+	}
+	for _, text := range []string{"Ошибка", "ка се", "Straße", "ω", "エラー", "a\u2028b", "ⱥ é", "ÉMILE", "нет"} {
+		q := Query{App: "default", Function: "hello", Text: text}
+		want := slices.DeleteFunc(slices.Clone(messages), func(m string) bool { return !q.Match(&Line{Message: m}) })
+		if got := query(t, s, q); !slices.Equal(got, want) || (len(got) == 0) != (text == "нет") {
+			t.Errorf("%q: got %q, want %q", text, got, want)
+		}
+	}
+}
+
+func TestATailHasTheLastMatchesWhereverTheyAre(t *testing.T) {
+	t.Parallel()
+	s := testStore(t, func(c *Config) { c.Bytes = 64 << 20 })
+	var lines []Line
+	for n := range 2000 {
+		lines = append(lines, Line{Time: time.Now(), Message: fmt.Sprintf("<%d> of %d", n, n/1000), Fields: []byte(`{"message":"inner"}`)})
+	}
+	s.function("default", "hello").append(lines)
+	for text, want := range map[string]string{"": "[<1998> of 1 <1999> of 1]", "of 0": "[<998> of 0 <999> of 0]", "<1999>": "[<1999> of 1]"} {
+		if got := fmt.Sprint(query(t, s, Query{App: "default", Function: "hello", Text: text, Tail: 2})); got != want {
+			t.Errorf("%q: got %s, want %s", text, got, want)
 		}
 	}
 }

@@ -52,7 +52,12 @@ func (c *Client) ExplainIn(ctx context.Context, app, requestID string) (*wire.Re
 // stream breaks it yields an error and stops; the caller can resume from the time of
 // the last line.
 func (c *Client) Logs(ctx context.Context, query wire.LogQuery) iter.Seq2[wire.LogLine, error] {
-	return lines[wire.LogLine](ctx, c, logsPath(query), maxLine)
+	return c.LogsWith(ctx, query, json.Unmarshal)
+}
+
+// LogsWith is [Client.Logs] with another JSON decoder. Decoding takes most of the time for a long log.
+func (c *Client) LogsWith(ctx context.Context, query wire.LogQuery, unmarshal func([]byte, any) error) iter.Seq2[wire.LogLine, error] {
+	return lines[wire.LogLine](ctx, c, logsPath(query), maxLine, unmarshal)
 }
 
 // maxTop bounds one report of Top, which has a row for each node and version.
@@ -66,11 +71,11 @@ func (c *Client) Top(ctx context.Context, query wire.TopQuery) iter.Seq2[wire.To
 		values.Set("interval", query.Interval.String())
 	}
 	setCount(values, "count", query.Count)
-	return lines[wire.Top](ctx, c, withQuery("/v1/top", values), maxTop)
+	return lines[wire.Top](ctx, c, withQuery("/v1/top", values), maxTop, json.Unmarshal)
 }
 
 // lines decodes a stream of newline-delimited JSON.
-func lines[T any](ctx context.Context, c *Client, path string, limit int) iter.Seq2[T, error] {
+func lines[T any](ctx context.Context, c *Client, path string, limit int, unmarshal func([]byte, any) error) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		stopped := false
 		var none T
@@ -80,13 +85,13 @@ func lines[T any](ctx context.Context, c *Client, path string, limit int) iter.S
 				return &callerError{err: readProblem(resp, resp.Request.URL.Host)}
 			}
 			scan := bufio.NewScanner(resp.Body)
-			scan.Buffer(nil, limit)
+			scan.Buffer(make([]byte, 64<<10), limit)
 			for scan.Scan() {
 				if len(scan.Bytes()) == 0 {
 					continue // keepalive
 				}
 				var line T
-				if err := json.Unmarshal(scan.Bytes(), &line); err != nil {
+				if err := unmarshal(scan.Bytes(), &line); err != nil {
 					return &callerError{err: fmt.Errorf("decode line: %w", err)}
 				}
 				if !yield(line, nil) {

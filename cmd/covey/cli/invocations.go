@@ -213,7 +213,7 @@ func (g invocationCommands) showLastLines(ctx context.Context, c *client.Client,
 		}
 		fmt.Fprint(g.env.Stdout, gap)
 		gap = ""
-		if err := showLine(g.session, line); err != nil {
+		if err := writeLine(g.env.Stdout, line, g.json()); err != nil {
 			return err
 		}
 	}

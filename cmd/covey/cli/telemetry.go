@@ -1,13 +1,19 @@
 package cli
 
 import (
+	"bufio"
 	"cmp"
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
+	jsonv2 "github.com/go-json-experiment/json"
 	"github.com/spf13/cobra"
 
 	"github.com/covey-dev/covey/node/client"
@@ -37,15 +43,7 @@ and asynchronous calls that have failed. With -o json, each line is a JSON objec
 			if !query.Until.IsZero() && query.Until.Before(query.Since) {
 				return usagef("--until is before --since; swap them")
 			}
-			for line, err := range c.Logs(cmd.Context(), query) {
-				if err != nil {
-					return fmt.Errorf("read logs: %w", err)
-				}
-				if err := showLine(sess, line); err != nil {
-					return err
-				}
-			}
-			return cmd.Context().Err()
+			return showLogs(cmd.Context(), sess, c, query)
 		}),
 	}
 	f := cmd.Flags()
@@ -60,16 +58,34 @@ and asynchronous calls that have failed. With -o json, each line is a JSON objec
 	return cmd
 }
 
-// showLine prints one log line, with the message last.
-func showLine(sess *session, line wire.LogLine) error {
-	if sess.json() {
-		return json.NewEncoder(sess.env.Stdout).Encode(line)
+// showLogs prints the lines that match a query.
+func showLogs(ctx context.Context, sess *session, c *client.Client, query wire.LogQuery) error {
+	out := bufio.NewWriterSize(sess.env.Stdout, 64<<10)
+	decode := func(text []byte, line any) error { return jsonv2.Unmarshal(text, line) }
+	for line, err := range c.LogsWith(ctx, query, decode) {
+		if err != nil {
+			return errors.Join(fmt.Errorf("read logs: %w", err), out.Flush())
+		}
+		if err = writeLine(out, line, sess.json()); err == nil && query.Follow {
+			err = out.Flush()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return errors.Join(out.Flush(), ctx.Err())
+}
+
+// writeLine writes one log line, with the message last.
+func writeLine(out io.Writer, line wire.LogLine, asJSON bool) error {
+	if asJSON {
+		return json.NewEncoder(out).Encode(line)
 	}
 	level := cmp.Or(line.Level, line.Stream)
 	id := cmp.Or(line.RequestID, "-")
 	text := strings.ReplaceAll(line.Text, "\n", "\n  ") // indent multi-line messages such as tracebacks
-	_, err := fmt.Fprintf(sess.env.Stdout, "%s %s/%s:%d %s %s %s\n", line.Time.Local().Format("2006-01-02T15:04:05.000"),
-		line.App, line.Function, line.Version, id, level, text)
+	_, err := io.WriteString(out, line.Time.Local().Format("2006-01-02T15:04:05.000")+" "+
+		line.App+"/"+line.Function+":"+strconv.FormatUint(line.Version, 10)+" "+id+" "+level+" "+text+"\n")
 	return err
 }
 

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"slices"
+	"sort"
 	"sync"
 
 	"github.com/covey-dev/covey/node/client/wire"
@@ -19,6 +21,15 @@ func combine(ctx context.Context, sources []logSource, asTheyCome bool) iter.Seq
 		defer readers.Wait()
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
+		if len(sources) == 1 && !asTheyCome { // there is nothing to merge
+			sources[0](ctx, func(line wire.LogLine) bool {
+				if ctx.Err() == nil && !yield(line) {
+					cancel()
+				}
+				return ctx.Err() == nil
+			})
+			return
+		}
 		groups := [][]logSource{sources}
 		if !asTheyCome {
 			groups = nil
@@ -28,7 +39,7 @@ func combine(ctx context.Context, sources []logSource, asTheyCome bool) iter.Seq
 		}
 		var inputs []<-chan wire.LogLine
 		for _, group := range groups {
-			lines := make(chan wire.LogLine, 8) // saves most switches between the goroutines
+			lines := make(chan wire.LogLine, 32) // saves most switches between the goroutines
 			readers.Go(func() { readAll(ctx, group, lines) })
 			inputs = append(inputs, lines)
 		}
@@ -60,28 +71,24 @@ func mergeByTime(inputs []<-chan wire.LogLine, yield func(wire.LogLine) bool) {
 		line wire.LogLine
 		rest <-chan wire.LogLine
 	}
-	var heads []head
-	advance := func(input <-chan wire.LogLine) {
-		if line, ok := <-input; ok {
-			heads = append(heads, head{line, input})
+	var heads []*head // the oldest last, and of equal ones that which has waited longest
+	advance := func(h *head) {
+		var more bool
+		if h.line, more = <-h.rest; more {
+			at := sort.Search(len(heads), func(i int) bool { return !heads[i].line.Time.After(h.line.Time) })
+			heads = slices.Insert(heads, at, h)
 		}
 	}
 	for _, input := range inputs {
-		advance(input)
+		advance(&head{rest: input})
 	}
 	for len(heads) > 0 {
-		oldest := 0
-		for i, h := range heads {
-			if h.line.Time.Before(heads[oldest].line.Time) {
-				oldest = i
-			}
-		}
-		next := heads[oldest]
-		heads = append(heads[:oldest], heads[oldest+1:]...)
-		if !yield(next.line) {
+		oldest := heads[len(heads)-1]
+		heads = heads[:len(heads)-1]
+		if !yield(oldest.line) {
 			return
 		}
-		advance(next.rest)
+		advance(oldest)
 	}
 }
 

@@ -116,8 +116,10 @@ func (in *Inspector) readLogs(ctx context.Context, node state.NodeID, query wire
 	})
 	defer silence.Stop()
 	return in.logs.Read(ctx, node, peerLogQuery{query, watched}, func(line wire.LogLine) error {
-		silence.Stop() // a slow reader is not the node's fault
-		defer silence.Reset(logsTimeout)
+		if watched {
+			silence.Stop() // a slow reader is not the node's fault
+			defer silence.Reset(logsTimeout)
+		}
 		line.Node = string(node)
 		if line.Stream != "" && !add(line) {
 			return context.Canceled
