@@ -119,16 +119,31 @@ type Text struct {
 	Set func(string) error
 }
 
-var wordBoundary = regexp.MustCompile(`([a-z])([A-Z])`)
-
 // Flag returns the name of the command-line flag, such as min-backoff.
-func (s Setting) Flag() string {
-	return strings.ToLower(wordBoundary.ReplaceAllString(strings.ReplaceAll(s.Name, ".", "-"), "$1-$2"))
+func (s Setting) Flag() string { return s.words('-') }
+
+// words returns the words of the name in lower case, with a separator between them.
+func (s Setting) words(separator byte) string {
+	out := make([]byte, 0, 64)
+	for i := range len(s.Name) {
+		switch c := s.Name[i]; {
+		case c == '.' || c == '-':
+			out = append(out, separator)
+		case 'A' <= c && c <= 'Z':
+			if i > 0 && 'a' <= s.Name[i-1] && s.Name[i-1] <= 'z' {
+				out = append(out, separator)
+			}
+			out = append(out, c+'a'-'A')
+		default:
+			out = append(out, c)
+		}
+	}
+	return string(out)
 }
 
 // Field returns the name of the JSON field, such as min_backoff_ms.
 func (s Setting) Field() string {
-	name := strings.ReplaceAll(s.Flag(), "-", "_")
+	name := s.words('_')
 	switch s.Value.(type) {
 	case *Millis:
 		return name + "_ms"
