@@ -160,13 +160,15 @@ func packParts(ctx context.Context, groups []group, opts Options, now time.Time)
 		}
 		if known, err := os.ReadFile(p.record); err == nil && json.Unmarshal(known, &parts[i].Blob) == nil {
 			_ = os.Chtimes(p.record, time.Time{}, now) // otherwise it expires early
-			continue
+			keeps := opts.KeepParts && !isHuge(g.entries) && parts[i].Size <= maxKeptPart
+			if !keeps || p.restore(opts.Dir, parts[i].Size) {
+				continue
+			}
 		}
 		unknown[i] = p
 		size := weightOf(g.entries)
 		total += size
-		// A huge file is not deflated, so reading it again is as quick as reading a copy.
-		if huge := len(g.entries) == 1 && size > 4*largeFile; !huge && spooled+size <= maxSpooled {
+		if !isHuge(g.entries) && spooled+size <= maxSpooled {
 			spooled += size
 			p.spool = filepath.Join(opts.Dir, text+".zip")
 		}
@@ -183,18 +185,28 @@ func packParts(ctx context.Context, groups []group, opts Options, now time.Time)
 	work.SetLimit(runtime.NumCPU())
 	for i, p := range unknown {
 		work.Go(func() (err error) {
-			parts[i].Blob, err = p.pack(ctx, advance)
+			if parts[i].Blob, err = p.pack(ctx, advance); err == nil && opts.KeepParts && parts[i].Size <= maxKeptPart {
+				p.keep()
+			}
 			return err
 		})
 	}
-	return parts, work.Wait()
+	err := work.Wait()
+	if opts.KeepParts {
+		prunePacked(packedDir(), maxKeptParts)
+	}
+	return parts, err
 }
+
+// isHuge reports whether a part is one huge file. That is not deflated, so reading it again is as quick as reading a copy.
+func isHuge(entries []entry) bool { return len(entries) == 1 && weightOf(entries) > 4*largeFile }
 
 // pack returns the archive's digest and size, and remembers them.
 func (p *packer) pack(ctx context.Context, advance func(int64)) (_ wire.Blob, err error) {
 	sum := sha256.New()
 	out := &countingWriter{ctx: ctx, to: sum}
 	if p.spool != "" {
+		_ = os.Remove(p.spool) // an earlier one may be a link into the cache
 		f, createErr := os.Create(p.spool)
 		if createErr != nil {
 			return wire.Blob{}, createErr
