@@ -40,7 +40,68 @@ def handler(event, context):
     response = LambdaClient.initialize_client().checkpoint_durable_execution(DurableExecutionArn="arn")
     return f"{response['CheckpointToken']} {'boto3' in sys.modules}"
 `
+	threadedCheckpointer = `from concurrent.futures import ThreadPoolExecutor
+import covey
+from aws_durable_execution_sdk_python.lambda_service import LambdaClient
+
+pool = ThreadPoolExecutor(1)
+
+def handler(event, context):
+    global pending
+    if event == 0:
+        pending = pool.submit(LambdaClient.initialize_client().checkpoint_durable_execution, DurableExecutionArn="arn")
+        covey.invoke("await")
+        return "sent"
+    covey.invoke("release")
+    return pending.result()["CheckpointToken"]
+`
+	receipt = `{"CheckpointToken":"socket","NewExecutionState":{"Operations":[]}}`
 )
+
+func loadDurable(t *testing.T, sdk, source string, host plugins.HostHandler) *function {
+	code := t.TempDir()
+	if err := os.CopyFS(code, fstest.MapFS{
+		"aws_durable_execution_sdk_python/lambda_service.py": {Data: []byte(sdk)},
+		"boto3.py":             {Data: []byte(fakeBoto)},
+		"botocore/__init__.py": {},
+		"botocore/config.py":   {Data: []byte("Config = dict\n")},
+		"main.py":              {Data: []byte(source)},
+	}); err != nil {
+		t.Fatal(err)
+	}
+	return load(t, "main.handler", host, func(s *plugins.Setup) {
+		s.Code = code
+		for _, name := range []string{"COVEY_DURABLE", "AWS_ENDPOINT_URL", "AWS_ACCESS_KEY_ID"} {
+			s.Env = append(s.Env, frame.Attribute{Name: name, Value: "1"})
+		}
+	})
+}
+
+func TestIntegrationAThreadThatAwaitsACheckpointHoldsUpNoOtherCall(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	arrived, released := make(chan struct{}, 1), make(chan struct{}, 1)
+	f := loadDurable(t, fakeSDK, threadedCheckpointer, func(ctx context.Context, call *plugins.HostCall) (*plugins.HostReply, error) {
+		wait := arrived
+		switch call.Target {
+		case "release":
+			released <- struct{}{}
+			return &plugins.HostReply{}, nil
+		case "arn":
+			arrived <- struct{}{}
+			wait = released
+		}
+		select {
+		case <-wait:
+		case <-ctx.Done():
+		}
+		return &plugins.HostReply{Body: []byte(receipt)}, ctx.Err()
+	})
+	for range 10 { // either thread may be the one that reads
+		want(t, f.must("0"), "sent")
+		want(t, f.must("1"), "socket")
+	}
+}
 
 func TestIntegrationCheckpointsTakeTheSocketIfNodeAndSDKAllow(t *testing.T) {
 	testenv.Slow(t)
@@ -57,23 +118,8 @@ func TestIntegrationCheckpointsTakeTheSocketIfNodeAndSDKAllow(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			code := t.TempDir()
-			if err := os.CopyFS(code, fstest.MapFS{
-				"aws_durable_execution_sdk_python/lambda_service.py": {Data: []byte(c.sdk)},
-				"boto3.py":             {Data: []byte(fakeBoto)},
-				"botocore/__init__.py": {},
-				"botocore/config.py":   {Data: []byte("Config = dict\n")},
-				"main.py":              {Data: []byte(checkpointer)},
-			}); err != nil {
-				t.Fatal(err)
-			}
-			f := load(t, "main.handler", func(context.Context, *plugins.HostCall) (*plugins.HostReply, error) {
-				return &plugins.HostReply{Body: []byte(`{"CheckpointToken":"socket","NewExecutionState":{"Operations":[]}}`)}, c.refusal
-			}, func(s *plugins.Setup) {
-				s.Code = code
-				for _, name := range []string{"COVEY_DURABLE", "AWS_ENDPOINT_URL", "AWS_ACCESS_KEY_ID"} {
-					s.Env = append(s.Env, frame.Attribute{Name: name, Value: "1"})
-				}
+			f := loadDurable(t, c.sdk, checkpointer, func(context.Context, *plugins.HostCall) (*plugins.HostReply, error) {
+				return &plugins.HostReply{Body: []byte(receipt)}, c.refusal
 			})
 			want(t, f.must("0"), c.want)
 		})

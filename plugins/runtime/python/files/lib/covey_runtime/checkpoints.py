@@ -7,12 +7,14 @@ See docs/adr/0065-durable-executions.md.
 from __future__ import annotations
 
 import builtins
+import itertools
 import json
 import os
 import sys
 from collections.abc import Callable, Sequence
 from datetime import datetime, timezone
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
+from threading import current_thread, main_thread
 from types import ModuleType, SimpleNamespace
 from typing import Any
 
@@ -99,6 +101,7 @@ class _Client:
     def __init__(self, create: Callable[[], Any]) -> None:
         self._create = create
         self._http: Any = None
+        self._numbers = itertools.count()  # A ClientToken must be unique only within its invocation.
 
     def __getattr__(self, name: str) -> Any:
         if self._http is None:
@@ -106,10 +109,10 @@ class _Client:
         return getattr(self._http, name)
 
     def checkpoint_durable_execution(self, *, DurableExecutionArn: str, **request: Any) -> Any:
-        request.setdefault("ClientToken", os.urandom(16).hex())  # With it, a repetition is harmless.
+        request.setdefault("ClientToken", str(next(self._numbers)))  # With it, a repetition is harmless.
         node: Any = _host._node
         try:
-            reply = node.call("checkpoint", DurableExecutionArn, json.dumps(request).encode(), "", None)
+            reply = node.call("checkpoint", DurableExecutionArn, json.dumps(request).encode(), "", None, reads=current_thread() is not main_thread())
         except (covey.Error, TypeError):
             # The API takes larger requests, and has the errors by which the SDK decides between a retry and a failure.
             # Only boto3 can encode a value that is no JSON.

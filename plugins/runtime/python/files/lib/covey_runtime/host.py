@@ -64,6 +64,10 @@ class HostCall:
             self._outcome = outcome
             self._notify()
 
+    def ended(self):
+        """Return whether the call has an outcome."""
+        return self._open.locked()
+
     def result(self):
         """Return the reply or raise the error."""
         if isinstance(self._outcome, BaseException):
@@ -95,8 +99,8 @@ class Node:
             self._instance.watch(True)
             return self._instance
 
-    def call(self, op, target, body, content_type, context, options=()):
-        """Make a host call and block until it completes."""
+    def call(self, op, target, body, content_type, context, options=(), reads=False):
+        """Make a host call and block until it completes. For reads, see Instance.read_reply."""
         done = allocate_lock()
         done.acquire()
         interrupter = self._instance.interrupter
@@ -107,6 +111,8 @@ class Node:
         try:
             id_ = self._open(host_call, op, target, body, content_type, context)
             try:
+                if reads:
+                    instance.read_reply(host_call)
                 remaining = host_call.remaining()
                 if not done.acquire(timeout=-1 if remaining is None else remaining):
                     host_call.expire()

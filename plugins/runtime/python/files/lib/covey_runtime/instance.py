@@ -67,6 +67,7 @@ class Instance:
         self._epoll.register(self.first.fd, select.EPOLLIN)
         self._watch_epoll = select.epoll()
         self._watch_epoll.register(self._epoll.fileno(), 0)
+        self._armed = False
         self._has_watcher = False  # The thread starts late, so that the process can fork.
 
     def greet(self):
@@ -133,7 +134,6 @@ class Instance:
         """Run calls until the node drains the instance."""
         handler, raw, output = self.handler, self.raw, self.output
         self.interrupter = Interrupter()
-        modify, inner = self._watch_epoll.modify, self._epoll.fileno()
         with self._watch_lock:
             self._start_watcher()
         while True:
@@ -141,14 +141,14 @@ class Instance:
             if call is None:
                 return
             with self._watch_lock:
-                modify(inner, select.EPOLLIN)
+                self._arm(True)
             if output is not None:
                 output.begin(call.context.request_id)
             frame = call.run(handler, raw)
             with self._watch_lock:
                 self._busy = False
                 if not self._watchers:
-                    modify(inner, 0)
+                    self._arm(False)
             self.finish(call, frame)
 
     def _next(self):
@@ -213,8 +213,40 @@ class Instance:
         with self._watch_lock:
             self._start_watcher()
             self._watchers += 1 if wanted else -1
-            open_ = self._watchers or self._busy
-            self._watch_epoll.modify(self._epoll.fileno(), select.EPOLLIN if open_ else 0)
+            self._arm(self._watchers > 0 or self._busy)
+
+    def _arm(self, armed):
+        """Make frames wake the watcher, or not. The caller holds _watch_lock."""
+        if armed != self._armed:
+            self._armed = armed
+            self._watch_epoll.modify(self._epoll.fileno(), select.EPOLLIN if armed else 0)
+
+    def read_reply(self, host_call):
+        """Read on this thread until a host call has ended, which saves a switch to the watcher and back.
+
+        The caller is between watch(True) and watch(False). It is not the main thread, where a signal could
+        cut a frame, and it has no deadline. If another thread must read, this returns early.
+        """
+        if self.loop is not None or not self._reading.acquire(False):
+            return
+        try:
+            with self._watch_lock:
+                self._arm(False)
+            while self._busy and not host_call.ended():
+                if len(self._connections) == 1:
+                    self._take(self.first, 0)
+                else:
+                    self._take_all(-1)
+        except EOFError:
+            if not self.drained:
+                self.exit_now(0)
+        except BaseException as err:
+            self.fatal(err)
+        finally:
+            self._reading.release()
+            if not host_call.ended():
+                with self._watch_lock:
+                    self._arm(True)
 
     def watched(self):
         """Return whether a host call is waiting for the watcher."""
