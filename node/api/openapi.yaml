@@ -1556,7 +1556,7 @@ paths:
         - {$ref: '#/components/parameters/response'}
       responses:
         "200":
-          content: {application/json: {schema: {$ref: '#/components/schemas/FoundInvocation'}}}
+          content: {application/json: {schema: {$ref: '#/components/schemas/Invocation'}}}
           description: The result.
         "400": {$ref: '#/components/responses/BadRequest'}
         "401": {$ref: '#/components/responses/Unauthenticated'}
@@ -5824,6 +5824,10 @@ components:
           type: string
         replaced_by:
           description: '`replaced_by` is the `id` of the call that has taken this one''s place, which is then cancelled.'
+          type: string
+        response:
+          contentEncoding: base64
+          description: '`response` is that of a call that has succeeded, if the request has asked for it and it is small.'
           type: string
         started_execution:
           description: '`started_execution` means that the function is durable, so the result only names the execution that the call has started.'

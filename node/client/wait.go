@@ -37,8 +37,8 @@ func (c *Client) WatchInvocation(ctx context.Context, app, id string, goOn func(
 
 // WaitResponse is like [Client.WaitInvocation], but the answer that ends the wait brings a small response along.
 // If Response is nil although the call has succeeded, use [Client.InvocationResult]. After an error, the status may be nil.
-func (c *Client) WaitResponse(ctx context.Context, app, id string) (*wire.FoundInvocation, error) {
-	return followFrom(ctx, c, nil, invocationPath(app, id), url.Values{"response": {"true"}}, func(in *wire.FoundInvocation) bool { return !in.Done() })
+func (c *Client) WaitResponse(ctx context.Context, app, id string) (*wire.Invocation, error) {
+	return followFrom(ctx, c, nil, invocationPath(app, id), url.Values{"response": {"true"}}, func(in *wire.Invocation) bool { return !in.Done() })
 }
 
 // follow reads a resource whose route takes the parameter wait, until goOn returns false or ctx is done. goOn may

@@ -119,7 +119,7 @@ func (r *remote) wait(ctx context.Context, id string) ([]byte, error) {
 	case wire.InvocationCancelled:
 		return nil, ErrCancelled
 	case wire.InvocationFailed:
-		return nil, fmt.Errorf("%w: %w", ErrFailed, causeOf(&call.Invocation))
+		return nil, fmt.Errorf("%w: %w", ErrFailed, causeOf(call))
 	}
 	output := bytes.NewBuffer(call.Response)
 	if call.Response == nil {

@@ -79,6 +79,8 @@ type Invocation struct {
 	// else the code with which its process exited, if it did.
 	Job      bool `json:"job,omitempty"`
 	ExitCode *int `json:"exit_code,omitempty"`
+	// Response is that of a call that has succeeded, if the request has asked for it and it is small.
+	Response []byte `json:"response,omitzero"`
 }
 
 // InvocationQuery selects asynchronous calls of an app.
