@@ -53,7 +53,7 @@ func TestTheCacheStaysWithinItsBudget(t *testing.T) {
 }
 
 func TestConcurrentRequestsShareAFillAndAFailureIsNotKept(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.FakeTime(t, func(t *testing.T) {
 		c, fills := &cache{limit: 1 << 20}, 0
 		for _, outcome := range []error{errors.New("unreadable"), nil} {
 			finish := make(chan struct{})

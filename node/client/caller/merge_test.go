@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -79,11 +80,17 @@ func together(f *Function[int, int], n int, ctxOf func(int) context.Context) []e
 	return errs
 }
 
+// inFakeTime is testenv.FakeTime, which this module cannot import. A test that uses it must not be parallel.
+func inFakeTime(t *testing.T, test func(*testing.T)) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	synctest.Test(t, test)
+}
+
 func plainly(int) context.Context { return context.Background() }
 
 func TestSubmissionsShareARequestButNeverWaitLong(t *testing.T) {
 	for takes, want := range map[time.Duration]time.Duration{time.Millisecond: 2 * time.Millisecond, time.Second: time.Second + linger} {
-		synctest.Test(t, func(t *testing.T) {
+		inFakeTime(t, func(t *testing.T) {
 			n := &slowNode{takes: takes}
 			f, began := functionOn(t, n.serve), time.Now()
 			if err := errors.Join(together(f, 1, plainly)...); err != nil || time.Since(began) != takes {
@@ -103,7 +110,7 @@ func TestSubmissionsShareARequestButNeverWaitLong(t *testing.T) {
 }
 
 func TestAMergedCallKeepsItsOptionsAndItsError(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		n := &slowNode{takes: time.Millisecond, merged: func(w http.ResponseWriter, in wire.Submissions) {
 			second := in.Calls[1]
 			_ = json.NewEncoder(w).Encode(wire.Submitted{Refused: []wire.RefusedSubmission{{ID: second.ID, Reason: second.Group, Code: wire.CodeTooLarge}}})
@@ -116,7 +123,7 @@ func TestAMergedCallKeepsItsOptionsAndItsError(t *testing.T) {
 }
 
 func TestACallerWhoGivesUpLeavesTheOthersAlone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		n := &slowNode{takes: time.Second}
 		patience := []time.Duration{time.Hour, linger / 2, 2 * linger, time.Hour}
 		errs := together(functionOn(t, n.serve), 4, func(i int) context.Context {
@@ -132,7 +139,7 @@ func TestACallerWhoGivesUpLeavesTheOthersAlone(t *testing.T) {
 }
 
 func TestCallsGoAloneForAWhileAfterANodeHasRefusedThemTogether(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		n := &slowNode{takes: time.Millisecond, merged: func(w http.ResponseWriter, _ wire.Submissions) { refuse(w, wire.CodeBadRequest, wire.ResendNo) }}
 		f := functionOn(t, n.serve)
 		for round, want := range []int{4, 3, 4} {
@@ -146,7 +153,7 @@ func TestCallsGoAloneForAWhileAfterANodeHasRefusedThemTogether(t *testing.T) {
 }
 
 func TestMergedCallsAreNotSentAloneOnceTheyMayBeStored(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		var keys []string
 		n := &slowNode{takes: time.Millisecond, merged: func(w http.ResponseWriter, in wire.Submissions) {
 			if keys = append(keys, in.Key); len(keys) == 1 {
@@ -166,7 +173,7 @@ func TestWaitTakesOneRequest(t *testing.T) {
 	var requests []string
 	f := functionOn(t, func(w http.ResponseWriter, r *http.Request) {
 		requests = append(requests, r.URL.RawQuery)
-		_ = json.NewEncoder(w).Encode(wire.FoundInvocation{Invocation: wire.Invocation{Status: "succeeded"}, Response: []byte("7")})
+		_ = json.NewEncoder(w).Encode(wire.Invocation{Status: "succeeded", Response: []byte("7")})
 	})
 	if out, err := f.Wait(t.Context(), "id"); out != 7 || err != nil || fmt.Sprint(requests) != "[response=true&wait=1s]" {
 		t.Errorf("got %v, %v after the requests %v", out, err, requests)
