@@ -34,6 +34,8 @@ type Store interface {
 	Await(ctx context.Context, req *eventspb.BrowseRequest) error
 	// Announce describes a queue, or returns nil if it does not exist. upcoming may be nil.
 	Announce(ctx context.Context, queue string, upcoming *eventspb.Upcoming) (*eventspb.QueueInfo, error)
+	Survey(ctx context.Context, req *eventspb.SurveyRequest) (*eventspb.SurveyResponse, error)
+	ListGroups(ctx context.Context, req *eventspb.ListGroupsRequest) (*eventspb.ListGroupsResponse, error)
 }
 
 // Config holds the dependencies of Calls. All fields except Storage and Invoke are required.

@@ -21,13 +21,19 @@ import (
 
 // eachSelected passes the matching live calls or dead letters to step, a page at a time.
 func (c *Calls) eachSelected(ctx context.Context, app string, sel *Selector, dead bool, step func(callQueue, []*Status) error) error {
-	var queues []callQueue
-	for _, kind := range queueKinds {
-		found, err := c.queuesOf(ctx, app, kind, sel.Function)
-		if err != nil {
+	queues, err := c.allQueuesOf(ctx, app, sel.Function)
+	if err != nil {
+		return err
+	}
+	if sel.ID != "" {
+		s, err := c.queued(ctx, app, sel.ID)
+		if s == nil || s.Live() == dead || !sel.matches(s) {
 			return err
 		}
-		queues = append(queues, found...)
+		if at := slices.IndexFunc(queues, func(q callQueue) bool { return q.GetQueue() == s.stored.GetQueue() }); at >= 0 {
+			return step(queues[at], []*Status{s})
+		}
+		return nil
 	}
 	for _, q := range queues {
 		req := sel.browseRequest(q.GetQueue(), dead)

@@ -19,12 +19,17 @@ type Selector struct {
 	Function, Group, Status string
 	// ErrorType is the type of the error with which the handler has failed last.
 	ErrorType string
+	// Cause is that of the last failure, as [events.CauseOf] returns it. ID selects one call.
+	Cause, ID string
 	// Since and Until bound the time at which a call was accepted. Until is exclusive.
 	Since, Until time.Time
 }
 
 // check refuses a selector that cannot match a call with one of the given statuses. verb names what the caller does with those.
 func (s *Selector) check(verb string, statuses ...string) error {
+	if slices.Contains(statuses, StatusWaiting) {
+		statuses = slices.Concat(statuses, waitingStages[:])
+	}
 	if s.Status != "" && !slices.Contains(statuses, s.Status) {
 		return errdefs.New(errdefs.ErrInvalid, fmt.Sprintf("cannot %s calls with the status %.40q; choose from %s", verb, s.Status, strings.Join(statuses, ", ")))
 	}
@@ -36,12 +41,19 @@ func (s *Selector) check(verb string, statuses ...string) error {
 
 // allows reports whether calls with one of the statuses may match.
 func (s *Selector) allows(statuses ...string) bool {
+	if slices.Contains(waitingStages[:], s.Status) {
+		return slices.Contains(statuses, StatusWaiting)
+	}
 	return s.Status == "" || slices.Contains(statuses, s.Status)
 }
 
 func (s *Selector) matches(call *Status) bool {
 	switch {
 	case s.Function != "" && call.Function != s.Function, s.Group != "" && call.Group != s.Group, !s.allows(call.Status):
+		return false
+	case s.ID != "" && call.ID != s.ID, slices.Contains(waitingStages[:], s.Status) && call.Stage() != s.Status:
+		return false
+	case s.Cause != "" && call.Cause() != s.Cause:
 		return false
 	case call.Accepted.Before(s.Since), !s.Until.IsZero() && !call.Accepted.Before(s.Until):
 		return false
@@ -82,6 +94,18 @@ func (c *Calls) queuesOf(ctx context.Context, app string, kind events.Kind, func
 		}
 	}
 	return found, nil
+}
+
+// allQueuesOf is queuesOf for every kind.
+func (c *Calls) allQueuesOf(ctx context.Context, app, function string) (all []callQueue, _ error) {
+	for _, kind := range queueKinds {
+		found, err := c.queuesOf(ctx, app, kind, function)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, found...)
+	}
+	return all, nil
 }
 
 // browseRequest returns the request for the first page of a queue's calls that may match.

@@ -1,6 +1,7 @@
 package async
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -25,6 +26,15 @@ const (
 	StatusRunning = "running"
 )
 
+// The stages of a waiting call. A selector may name one instead of StatusWaiting.
+const (
+	StageReady    = "ready"
+	StageDelayed  = "delayed"
+	StageRetrying = "retrying"
+)
+
+var waitingStages = [...]string{StageReady, StageDelayed, StageRetrying}
+
 // Status is a call's present state.
 type Status struct {
 	ID string
@@ -42,6 +52,25 @@ type Status struct {
 // Live reports whether the call waits or runs. s may be nil.
 func (s *Status) Live() bool {
 	return s != nil && (s.Status == StatusWaiting || s.Status == StatusRunning)
+}
+
+// Stage returns the stage of a waiting call, and the status of any other.
+func (s *Status) Stage() string {
+	switch {
+	case s.Status != StatusWaiting:
+		return s.Status
+	case s.Next.IsZero():
+		return StageReady
+	case s.Reason == "":
+		return StageDelayed
+	}
+	return StageRetrying
+}
+
+// Cause returns that of the call's last failure, or "".
+func (s *Status) Cause() string {
+	cause, _ := events.CauseOf(cmp.Or(s.stored.GetReason(), s.Reason))
+	return cause
 }
 
 // Status looks up a call by ID. It returns events.ErrNotFound if the call is unknown or
@@ -123,6 +152,11 @@ func (c *Calls) statusOf(app string, m *eventspb.Stored) (*Status, bool) {
 	if rule == nil {
 		return nil, false
 	}
+	return statusIn(rule, m), true
+}
+
+// statusIn returns the status of a message in a queue with the given rule.
+func statusIn(rule *dispatch.Rule, m *eventspb.Stored) *Status {
 	s := &Status{ID: dispatch.CallID(m.GetQueue(), m.GetMessage().GetId()), stored: m, Result: dispatch.Result{
 		Function: rule.Function, Job: rule.Job, Status: StatusWaiting, Attempts: m.GetAttempt() - m.GetLost() - 1, LostNodes: m.GetLost(),
 		Reason: m.GetReason(),
@@ -140,7 +174,7 @@ func (c *Calls) statusOf(app string, m *eventspb.Stored) (*Status, bool) {
 	case eventspb.State_STATE_DELAYED:
 		s.Next = time.UnixMilli(m.GetNotBeforeUnixMs()).UTC()
 	}
-	return s, true
+	return s
 }
 
 // maxStopTimeout is the longest stopTimeout that a function may have.

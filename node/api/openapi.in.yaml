@@ -543,6 +543,12 @@ components:
       required: true
       description: A request id.
       schema: {type: string}
+    path.seq:
+      name: seq
+      in: path
+      required: true
+      description: The sequence number of a message.
+      schema: {type: integer}
     path.token:
       name: token
       in: path
@@ -607,7 +613,12 @@ components:
       name: status
       in: query
       description: Only calls with this status.
-      schema: {type: string, enum: [waiting, running, succeeded, failed, cancelled]}
+      schema: {type: string, enum: [waiting, running, succeeded, failed, cancelled, ready, delayed, retrying]}
+    cause:
+      name: cause
+      in: query
+      description: Only those whose last failure has this cause, as a survey names it.
+      schema: {type: string}
     consistent:
       name: consistent
       in: query
@@ -727,6 +738,16 @@ components:
       name: error_type
       in: query
       description: Only calls whose last error has this type, such as ValueError.
+      schema: {type: string}
+    execution.prefix:
+      name: prefix
+      in: query
+      description: Only the executions whose names begin with this.
+      schema: {type: string}
+    audit.contains:
+      name: contains
+      in: query
+      description: Text that the actor, the action, the object or the detail must contain, in any case.
       schema: {type: string}
     execution.status:
       name: status

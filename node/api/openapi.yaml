@@ -437,6 +437,7 @@ paths:
         - {$ref: '#/components/parameters/path.queue'}
         - {$ref: '#/components/parameters/dead'}
         - {$ref: '#/components/parameters/group'}
+        - {$ref: '#/components/parameters/cause'}
         - {$ref: '#/components/parameters/after'}
         - {$ref: '#/components/parameters/max'}
       responses:
@@ -451,6 +452,50 @@ paths:
         default: {$ref: '#/components/responses/Problem'}
       summary: Lists messages in order, without receiving them (experimental)
       tags: [publish]
+      x-experimental: true
+  /v1/apps/{app}/backlog/{waiting}/{queue}/depths:
+    get:
+      operationId: depths
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.waiting'}
+        - {$ref: '#/components/parameters/path.queue'}
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/Depth'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Returns a queue's length in each minute of the last day in which it had messages (experimental)
+      tags: [survey]
+      x-experimental: true
+  /v1/apps/{app}/backlog/{waiting}/{queue}/messages/{seq}:
+    get:
+      operationId: payload
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.waiting'}
+        - {$ref: '#/components/parameters/path.queue'}
+        - {$ref: '#/components/parameters/path.seq'}
+      responses:
+        "200": {content: {application/octet-stream: {schema: {}}}, description: The result.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Returns the whole payload of a message or a dead letter (experimental)
+      tags: [survey]
       x-experimental: true
   /v1/apps/{app}/backlog/{waiting}/{queue}/purge:
     post:
@@ -736,12 +781,14 @@ paths:
       x-experimental: true
   /v1/apps/{app}/executions:
     get:
+      description: With a prefix, it lists those of one function by name.
       operationId: executions
       parameters:
         - {$ref: '#/components/parameters/path.app'}
         - {$ref: '#/components/parameters/function'}
         - {$ref: '#/components/parameters/execution.status'}
         - {$ref: '#/components/parameters/execution.version'}
+        - {$ref: '#/components/parameters/execution.prefix'}
         - {$ref: '#/components/parameters/open'}
         - {$ref: '#/components/parameters/marker'}
         - {$ref: '#/components/parameters/max'}
@@ -1509,6 +1556,7 @@ paths:
         - {$ref: '#/components/parameters/group'}
         - {$ref: '#/components/parameters/call.status'}
         - {$ref: '#/components/parameters/error_type'}
+        - {$ref: '#/components/parameters/cause'}
         - {$ref: '#/components/parameters/since'}
         - {$ref: '#/components/parameters/until'}
         - {$ref: '#/components/parameters/limit'}
@@ -1566,6 +1614,28 @@ paths:
         default: {$ref: '#/components/responses/Problem'}
       summary: Returns the status of an asynchronous call
       tags: [handler]
+  /v1/apps/{app}/invocations/{id}/attempts:
+    get:
+      operationId: failedAttempts
+      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/path.id'}]
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                properties: {items: {items: {$ref: '#/components/schemas/FailedAttempt'}, type: array}}
+                required: [items]
+                type: object
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists those of an asynchronous call or an event, as far as the nodes remember them, oldest first (experimental)
+      tags: [survey]
+      x-experimental: true
   /v1/apps/{app}/invocations/{id}/result:
     get:
       operationId: invocationResult
@@ -2141,6 +2211,48 @@ paths:
       summary: Runs the SDKs' operation put, delete, upload or abort on a table or a bucket, and answers as a read does (experimental)
       tags: [stores]
       x-experimental: true
+  /v1/apps/{app}/survey:
+    post:
+      description: It also lists a page of those with one status. It changes nothing, and its time does not grow with the backlog.
+      operationId: survey
+      parameters: [{$ref: '#/components/parameters/path.app'}]
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/SurveyQuery'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Survey'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Counts an app's asynchronous calls, or the messages of one queue, by status and by cause (experimental)
+      tags: [survey]
+      x-experimental: true
+  /v1/apps/{app}/survey/groups:
+    post:
+      description: It changes nothing.
+      operationId: surveyGroups
+      parameters: [{$ref: '#/components/parameters/path.app'}]
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/GroupQuery'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Groups'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists an app's groups with their counts (experimental)
+      tags: [survey]
+      x-experimental: true
   /v1/apps/{app}/tables/{table}/export:
     get:
       operationId: exportItems
@@ -2210,7 +2322,7 @@ paths:
       x-experimental: true
   /v1/apps/{app}/tables/{table}/items:
     get:
-      description: A typed table's are plain JSON, are in order only within a partition, and cannot be listed by prefix.
+      description: A typed table's are plain JSON, and are in order only within a partition. Its prefix is a JSON object with the partition key and optionally the beginning of the sort key, or else the beginning of the partition key, which takes a scan.
       operationId: items
       parameters:
         - {$ref: '#/components/parameters/path.app'}
@@ -2471,6 +2583,7 @@ paths:
         - {$ref: '#/components/parameters/app'}
         - {$ref: '#/components/parameters/actor'}
         - {$ref: '#/components/parameters/object'}
+        - {$ref: '#/components/parameters/audit.contains'}
         - {$ref: '#/components/parameters/outcome'}
         - {$ref: '#/components/parameters/before'}
         - {$ref: '#/components/parameters/since'}
@@ -3526,6 +3639,11 @@ components:
       in: query
       name: arch
       schema: {type: string}
+    audit.contains:
+      description: Text that the actor, the action, the object or the detail must contain, in any case.
+      in: query
+      name: contains
+      schema: {type: string}
     before:
       description: The last sequence number of the previous page.
       in: query
@@ -3540,7 +3658,12 @@ components:
       description: Only calls with this status.
       in: query
       name: status
-      schema: {enum: [waiting, running, succeeded, failed, cancelled], type: string}
+      schema: {enum: [waiting, running, succeeded, failed, cancelled, ready, delayed, retrying], type: string}
+    cause:
+      description: Only those whose last failure has this cause, as a survey names it.
+      in: query
+      name: cause
+      schema: {type: string}
     consistent:
       description: If true, the read includes every acknowledged write. Requires a quorum.
       in: query
@@ -3575,6 +3698,11 @@ components:
       description: Only calls whose last error has this type, such as ValueError.
       in: query
       name: error_type
+      schema: {type: string}
+    execution.prefix:
+      description: Only the executions whose names begin with this.
+      in: query
+      name: prefix
       schema: {type: string}
     execution.status:
       description: Only executions with this status, such as failed.
@@ -3729,6 +3857,12 @@ components:
       required: true
       schema: {type: string}
     path.request: {description: A request id., in: path, name: request, required: true, schema: {type: string}}
+    path.seq:
+      description: The sequence number of a message.
+      in: path
+      name: seq
+      required: true
+      schema: {type: integer}
     path.token: {description: The id of a token., in: path, name: token, required: true, schema: {type: string}}
     path.version:
       description: The number of a version.
@@ -3969,6 +4103,10 @@ components:
         other_weight:
           description: '`other` is the second version of a pair, and `other_weight` its fraction of the calls, from 0 to 1.'
           type: number
+        previous:
+          description: '`previous` is the version to which a rollback returns, or 0 if there is none. Only a function''s description has it.'
+          minimum: 0
+          type: integer
         revision:
           description: '`revision` counts changes, and is the ETag of the alias.'
           minimum: 0
@@ -4551,6 +4689,14 @@ components:
         result: {type: string}
       required: [id]
       type: object
+    Cause:
+      description: Cause counts the failures whose errors begin with the same line, apart from the words with digits.
+      properties:
+        cause: {type: string}
+        count: {minimum: 0, type: integer}
+        dead_letters: {description: '`dead_letters` is how many of them can be redriven.', minimum: 0, type: integer}
+      required: [cause, count, dead_letters]
+      type: object
     CertificateRequest:
       description: CertificateRequest imports a certificate chain and its private key, both in PEM.
       properties:
@@ -4969,6 +5115,17 @@ components:
           type: array
       required: [app, function, version, created, spec]
       type: object
+    Depth:
+      description: Depth describes a queue during one minute. Each figure is the highest of its samples.
+      properties:
+        oldest_ms: {description: '`oldest_ms` is the age of the oldest of those.', type: number}
+        start: {format: date-time, type: string}
+        waiting:
+          description: '`waiting` counts the messages that are ready, delayed or running.'
+          minimum: 0
+          type: integer
+      required: [start, waiting, oldest_ms]
+      type: object
     Digests:
       description: Digests is a list of blobs.
       properties: {digests: {items: {type: string}, type: array}}
@@ -5040,6 +5197,9 @@ components:
           description: '`invocation` is the request ID of the invocation that is running, if any.'
           type: string
         name: {type: string}
+        reason:
+          description: '`reason` is the first line of the last error of one that has failed, or is failing. Only lists have it.'
+          type: string
         started: {format: date-time, type: string}
         status: {enum: [running, pausing, paused, succeeded, failed, timed_out, stopped], type: string}
         version: {minimum: 0, type: integer}
@@ -5083,6 +5243,9 @@ components:
           description: '`invocation` is the request ID of the invocation that is running, if any.'
           type: string
         name: {type: string}
+        reason:
+          description: '`reason` is the first line of the last error of one that has failed, or is failing. Only lists have it.'
+          type: string
         redacted:
           description: '`redacted` means that inputs, results and callback IDs are missing, because the token lacks the invoke scope.'
           type: boolean
@@ -5126,6 +5289,20 @@ components:
           description: '`next` is the parameter after for the next page. It is empty on the last page.'
           type: string
       required: [items]
+      type: object
+    FailedAttempt:
+      description: FailedAttempt is one failed attempt of an asynchronous call or an event.
+      properties:
+        attempt:
+          description: '`attempt` counts from 1, and begins again after a redrive.'
+          minimum: 0
+          type: integer
+        error: {description: '`error` is the beginning of its first line.', type: string}
+        node: {description: '`node` is the name of the node that delivered it.', type: string}
+        start: {format: date-time, type: string}
+        took_ms: {type: number}
+        version: {minimum: 0, type: integer}
+      required: [attempt, version, start, took_ms, node, error]
       type: object
     Finding:
       description: Finding is the result of one of `covey doctor`'s checks.
@@ -5469,6 +5646,18 @@ components:
           type: integer
       required: [group, waiting, running, succeeded, failed, cancelled, total]
       type: object
+    GroupQuery:
+      description: GroupQuery selects a page of an app's groups.
+      properties:
+        after: {description: '`after` is the Next of another page, and `before` its Previous.', type: string}
+        before: {description: '`after` is the Next of another page, and `before` its Previous.', type: string}
+        limit: {description: '`limit` is 100 by default, and at most 1,000.', type: integer}
+        maps:
+          description: '`maps` selects the groups of maps instead, the latest to report first. They have no further pages.'
+          type: boolean
+        name: {description: '`name` selects one group instead.', type: string}
+        prefix: {description: '`prefix` selects the groups whose names begin with it.', type: string}
+      type: object
     GroupStatus:
       description: GroupStatus describes a Raft group as its leader sees it. Without a leader, only `name` and `behind` are set.
       properties:
@@ -5488,6 +5677,14 @@ components:
         store: {$ref: '#/components/schemas/StoreStatus', description: '`store` is set for the events group.'}
         voters: {type: integer}
       required: [name, voters, healthy]
+      type: object
+    Groups:
+      description: Groups is a page of groups, in the order of their names.
+      properties:
+        items: {items: {$ref: '#/components/schemas/Group'}, type: array}
+        next: {description: '`previous` and `next` lead to the adjacent pages, if there are any.', type: string}
+        previous: {description: '`previous` and `next` lead to the adjacent pages, if there are any.', type: string}
+      required: [items]
       type: object
     History:
       description: History reports the calls of all nodes.
@@ -6908,6 +7105,9 @@ components:
     Selection:
       description: Selection selects queue messages. Empty `seqs` selects all.
       properties:
+        cause:
+          description: '`cause` selects the dead letters with one cause, as a Survey names it, instead of `seqs`.'
+          type: string
         dead: {description: '`dead` makes a purge apply to dead letters.', type: boolean}
         group: {description: '`group` selects the messages of one group, instead of `seqs`.', type: string}
         seqs: {items: {minimum: 0, type: integer}, type: array}
@@ -6915,6 +7115,7 @@ components:
     Selector:
       description: Selector selects the asynchronous calls of an app that match all of its fields.
       properties:
+        cause: {description: '`cause` is that of the last failure, as a Survey names it.', type: string}
         error_type:
           description: '`error_type` is the type of the error with which the handler has failed last, such as ValueError.'
           type: string
@@ -6922,11 +7123,15 @@ components:
         group:
           description: '`group` also makes the work proportional to that group, and not to its queues.'
           type: string
+        id: {description: '`id` selects one call.', type: string}
         since:
           description: '`since` and `until` bound the time at which a call was accepted. `until` is exclusive.'
           format: date-time
           type: string
-        status: {enum: [waiting, running, succeeded, failed, cancelled], type: string}
+        status:
+          description: '`status` may also name a part of the waiting calls: those that are ready to run, delayed by their sender, or retrying.'
+          enum: [waiting, running, succeeded, failed, cancelled, ready, delayed, retrying]
+          type: string
         until:
           description: '`since` and `until` bound the time at which a call was accepted. `until` is exclusive.'
           format: date-time
@@ -7405,6 +7610,80 @@ components:
           type: array
         warnings: {items: {type: string}, type: array}
       required: [permissions]
+      type: object
+    Survey:
+      description: Survey counts asynchronous calls or a queue's messages, and lists a page of those with one status.
+      properties:
+        causes:
+          description: '`causes` has the 20 most frequent causes, if the status is failed or retrying. It ignores the selector''s cause.'
+          items: {$ref: '#/components/schemas/Cause'}
+          type: array
+        counting:
+          description: '`counting` means that the leader is still reading the calls for the first time. The other fields are then empty; ask again.'
+          type: boolean
+        counts:
+          additionalProperties: {minimum: 0, type: integer}
+          description: '`counts` has the numbers of ready, delayed, running, retrying, failed, succeeded and cancelled ones. Ended calls count while their results are kept.'
+          type: object
+        dead_letters:
+          description: '`dead_letters` is how many of the failed ones can be redriven.'
+          minimum: 0
+          type: integer
+        items:
+          description: '`items` is ordered by queue. Within each, unfinished ones are listed oldest first, and the others newest first.'
+          items: {$ref: '#/components/schemas/SurveyItem'}
+          type: array
+        next: {description: '`previous` and `next` lead to the adjacent pages, if there are any.', type: string}
+        other_causes:
+          description: '`other_causes` is how many have a cause that is not among those.'
+          minimum: 0
+          type: integer
+        previous: {description: '`previous` and `next` lead to the adjacent pages, if there are any.', type: string}
+      required: [counts, dead_letters, items]
+      type: object
+    SurveyItem:
+      description: SurveyItem is a call or a message.
+      properties:
+        accepted: {format: date-time, type: string}
+        attempts: {minimum: 0, type: integer}
+        finished:
+          description: '`finished` and `took_ms` are set once only its result is left.'
+          format: date-time
+          type: string
+        function: {description: '`function` is empty if no function consumes the queue.', type: string}
+        group: {type: string}
+        id: {type: string}
+        next:
+          description: '`next` is when its delay ends, or the time of its next retry.'
+          format: date-time
+          type: string
+        priority: {enum: [high, low], type: string}
+        queue:
+          description: '`queue`, as KIND/NAME, and `seq` locate its message, while that exists.'
+          type: string
+        reason: {description: '`reason` says why the last attempt failed.', type: string}
+        seq:
+          description: '`queue`, as KIND/NAME, and `seq` locate its message, while that exists.'
+          minimum: 0
+          type: integer
+        status: {enum: [ready, delayed, running, retrying, failed, succeeded, cancelled], type: string}
+        took_ms: {description: '`finished` and `took_ms` are set once only its result is left.', type: number}
+      required: [id, status, attempts, accepted]
+      type: object
+    SurveyQuery:
+      description: SurveyQuery selects what a Survey counts and lists.
+      properties:
+        after: {description: '`after` is the Next of another page, and `before` its Previous.', type: string}
+        before: {description: '`after` is the Next of another page, and `before` its Previous.', type: string}
+        limit:
+          description: '`limit` is the most items to list, up to 1,000. With 0, the survey only counts.'
+          type: integer
+        queue:
+          description: '`queue` is KIND/NAME, as in a QueueStatus. It selects that queue''s messages instead of the app''s calls.'
+          type: string
+        selector:
+          $ref: '#/components/schemas/Selector'
+          description: '`selector` selects the calls to count. Its status only chooses those to list, and cannot be "waiting". With an ID, the survey has just that call, if it exists, and no counts.'
       type: object
     TableStatus:
       description: TableStatus is the state of a typed table's data.

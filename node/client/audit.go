@@ -14,6 +14,7 @@ func (c *Client) Audit(ctx context.Context, q wire.AuditQuery) (*wire.AuditRecor
 	setString(values, "app", q.App)
 	setString(values, "actor", q.Actor)
 	setString(values, "object", q.Object)
+	setString(values, "contains", q.Text)
 	setString(values, "outcome", q.Outcome)
 	setTime(values, "since", q.Since)
 	setTime(values, "until", q.Until)

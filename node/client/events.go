@@ -90,6 +90,8 @@ type BrowseQuery struct {
 	Dead bool
 	// Group selects the messages of one group.
 	Group string
+	// Cause selects those whose last failure has this cause, as a [wire.Survey] names it.
+	Cause string
 	// After is the sequence number of the last message on the previous page.
 	After uint64
 	Max   int // default 100
@@ -100,6 +102,7 @@ type BrowseQuery struct {
 func (c *Client) Browse(ctx context.Context, app, kind, name string, query BrowseQuery) (*wire.StoredEvents, error) {
 	values := url.Values{}
 	setString(values, "group", query.Group)
+	setString(values, "cause", query.Cause)
 	if query.Dead {
 		values.Set("dead", "true")
 	}

@@ -30,6 +30,7 @@ func (c *Client) executionPage(ctx context.Context, app string, q wire.Execution
 			"function": {q.Function}, "status": {q.Status}, "version": {fmt.Sprint(q.Version)}, "open": {fmt.Sprint(q.Open)},
 			"marker": {cmp.Or(marker, q.Marker)}, "max": {fmt.Sprint(size)},
 		}
+		setString(query, "prefix", q.Prefix)
 		return get[wire.Executions](ctx, c, appPath(app, "executions")+"?"+query.Encode())
 	}
 }

@@ -40,6 +40,33 @@ func (c *Client) Retry(ctx context.Context, app, waiting, queue string) (*wire.M
 	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/backlog/"+url.PathEscape(waiting)+"/"+url.PathEscape(queue)+"/retry", nil, &out, true)
 }
 
+// Survey counts an app's asynchronous calls, or the messages of one queue, by status and by cause. It also lists a page of
+// those with one status. It changes nothing, and its time does not grow with the backlog.
+func (c *Client) Survey(ctx context.Context, app string, in wire.SurveyQuery) (*wire.Survey, error) {
+	var out wire.Survey
+	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/survey", in, &out, true)
+}
+
+// SurveyGroups lists an app's groups with their counts. It changes nothing.
+func (c *Client) SurveyGroups(ctx context.Context, app string, in wire.GroupQuery) (*wire.Groups, error) {
+	var out wire.Groups
+	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/survey/groups", in, &out, true)
+}
+
+// FailedAttempts lists those of an asynchronous call or an event, as far as the nodes remember them, oldest first.
+func (c *Client) FailedAttempts(ctx context.Context, app, id string) ([]wire.FailedAttempt, error) {
+	var out wire.List[wire.FailedAttempt]
+	err := c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/invocations/"+url.PathEscape(id)+"/attempts", nil, &out, true)
+	return out.Items, err
+}
+
+// Depths returns a queue's length in each minute of the last day in which it had messages.
+func (c *Client) Depths(ctx context.Context, app, waiting, queue string) ([]wire.Depth, error) {
+	var out wire.List[wire.Depth]
+	err := c.fetch(ctx, "GET", "/v1/apps/"+url.PathEscape(app)+"/backlog/"+url.PathEscape(waiting)+"/"+url.PathEscape(queue)+"/depths", nil, &out, true)
+	return out.Items, err
+}
+
 // LookUpInvocations returns the status of several asynchronous calls, with their responses if those are small.
 func (c *Client) LookUpInvocations(ctx context.Context, app string, in wire.InvocationLookup) (*wire.FoundInvocations, error) {
 	var out wire.FoundInvocations

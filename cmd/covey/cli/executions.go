@@ -61,6 +61,7 @@ func (g executionCommands) complete(cmd *cobra.Command, args []string, prefix st
 
 func pageFlags(cmd *cobra.Command, q *wire.ExecutionQuery) {
 	limitFlag(cmd, &q.Limit, 100)
+	cmd.Flags().StringVar(&q.Prefix, "prefix", "", "list only the function's executions whose names begin with this, by name")
 	cmd.Flags().StringVar(&q.Marker, "marker", "", "continue where the previous page ended")
 }
 

@@ -23,7 +23,9 @@ func (g invocationCommands) command() *cobra.Command {
 }
 
 // callStatuses lists the states of an asynchronous call.
-var callStatuses = []string{wire.InvocationWaiting, wire.InvocationRunning, wire.InvocationSucceeded, wire.InvocationFailed, wire.InvocationCancelled}
+var callStatuses = []string{
+	wire.InvocationWaiting, wire.InvocationRunning, wire.InvocationSucceeded, wire.InvocationFailed, wire.InvocationCancelled, "ready", "delayed", "retrying",
+}
 
 func (g invocationCommands) listCommand() *cobra.Command {
 	var q wire.RequestQuery
@@ -53,7 +55,7 @@ So do --group, --error-type, --until and a --status such as waiting, which also 
 				sel.Status = q.Status
 				q.Status = ""
 			}
-			queued := async || jobs || running || sel.Group+sel.Status+sel.ErrorType != "" || !sel.Until.IsZero()
+			queued := async || jobs || running || sel.Group+sel.Status+sel.ErrorType+sel.Cause != "" || !sel.Until.IsZero()
 			if queued && failed && sel.Status == "" {
 				sel.Status = wire.InvocationFailed
 				failed = false
@@ -67,7 +69,7 @@ So do --group, --error-type, --until and a --status such as waiting, which also 
 				return g.listGroups(cmd.Context(), c, wire.HistoryQuery{App: app, Function: name, Since: q.Since}, failed, slow, q.Limit)
 			case queued:
 				return g.listAsync(cmd.Context(), c, wire.InvocationQuery{
-					App: app, Function: name, Group: sel.Group, Status: sel.Status, ErrorType: sel.ErrorType, Since: sel.Since, Until: sel.Until,
+					App: app, Function: name, Group: sel.Group, Status: sel.Status, ErrorType: sel.ErrorType, Cause: sel.Cause, Since: sel.Since, Until: sel.Until,
 					Limit: q.Limit, Jobs: jobs, Running: running,
 				})
 			}

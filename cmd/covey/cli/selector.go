@@ -21,8 +21,19 @@ func selectorFlags(cmd *cobra.Command, sel *wire.Selector) {
 	f.StringVar(&sel.Function, "function", "", "select only the calls of this function")
 	groupFlag(cmd, &sel.Group, "select only the asynchronous calls of this group")
 	f.StringVar(&sel.ErrorType, "error-type", "", "select only asynchronous calls whose last error has this type, such as ValueError")
+	causeFlag(cmd, &sel.Cause)
 	sinceFlag(cmd, &sel.Since)
 	untilFlag(cmd, &sel.Until)
+}
+
+// causeFlag adds --cause. Like groupFlag, it refuses an empty value.
+func causeFlag(cmd *cobra.Command, cause *string) {
+	cmd.Flags().Func("cause", "select only those whose last failure has this `cause`, as the console names it", func(text string) error {
+		if *cause = text; text == "" {
+			return errors.New("the cause must not be empty")
+		}
+		return nil
+	})
 }
 
 // groupFlag adds --group. It refuses an empty name, with which a script's unset variable would select every group.
@@ -52,6 +63,9 @@ func describeSelector(app string, sel wire.Selector, statuses string) string {
 	if sel.ErrorType != "" {
 		parts = append(parts, "error type "+sel.ErrorType)
 	}
+	if sel.Cause != "" {
+		parts = append(parts, fmt.Sprintf("cause %q", sel.Cause))
+	}
 	if !sel.Since.IsZero() {
 		parts = append(parts, "a time since "+sel.Since.Format(time.DateTime))
 	}
@@ -76,7 +90,7 @@ does not run, and a running one is stopped. --since and --until refer to when a 
   covey invocation cancel --function resize --status waiting --since 10m`,
 	}
 	selectorFlags(cmd, &sel)
-	cmd.Flags().StringVar(&sel.Status, "status", "", "select only calls that are waiting, or only those that are running")
+	cmd.Flags().StringVar(&sel.Status, "status", "", "select only calls that are waiting or running, or of the waiting ones those that are ready, delayed or retrying")
 	confirm := g.confirmation(cmd)
 	cmd.Args = func(_ *cobra.Command, ids []string) error {
 		if byFlags := sel != (wire.Selector{}); byFlags == (len(ids) > 0) {
@@ -127,6 +141,7 @@ their IDs. Without flags, it takes all of the app's. --since and --until refer t
 		}),
 	}
 	selectorFlags(cmd, &sel)
+	cmd.Flags().StringVar(&sel.ID, "id", "", "select only the call with this ID")
 	cmd.Flags().StringVar(&sel.Status, "status", "", "failed, which is the only status that can be redriven")
 	return cmd
 }

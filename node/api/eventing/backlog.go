@@ -217,11 +217,14 @@ func (s *Messages) streamStatus(st *eventspb.StreamInfo) wire.StreamStatus {
 
 // backlogOf returns the internal name of the queue in a backlog path.
 func (s *Messages) backlogOf(c *rest.Request) (string, error) {
+	return s.findBacklog(c, events.Kind(c.R.PathValue("waiting")), c.R.PathValue("queue"))
+}
+
+// findBacklog returns the internal name of a queue in the request's app.
+func (s *Messages) findBacklog(c *rest.Request, kind events.Kind, name string) (string, error) {
 	if s.Events == nil {
 		return "", rest.ErrNoEvents
 	}
-	kind := events.Kind(c.R.PathValue("waiting"))
-	name := c.R.PathValue("queue")
 	if !slices.Contains(queueKinds(), kind) {
 		return "", rest.NotFound("the kind of queue must be queue, trigger, async, send or run")
 	}
@@ -271,7 +274,7 @@ func (s *Messages) browse(c *rest.Request) error {
 	if q.Err != nil {
 		return q.Err
 	}
-	page, err := s.browseGroup(c.R.Context(), req)
+	page, err := s.browseCause(c.R.Context(), req, q.Get("cause"))
 	if err != nil {
 		return err
 	}
@@ -285,6 +288,25 @@ func (s *Messages) browse(c *rest.Request) error {
 		out.Items = append(out.Items, s.storedOf(c.R.Context(), m, room))
 	}
 	return c.Reply(http.StatusOK, out)
+}
+
+// browseCause is browseGroup for the messages with one cause, unless that is empty. Only its last page is empty.
+func (s *Messages) browseCause(ctx context.Context, req *eventspb.BrowseRequest, cause string) (*eventspb.BrowseResponse, error) {
+	for {
+		page, err := s.browseGroup(ctx, req)
+		all := page.GetMessages()
+		if cause == "" || len(all) == 0 {
+			return page, err
+		}
+		req.After = all[len(all)-1].GetSeq()
+		page.Messages = slices.DeleteFunc(all, func(m *eventspb.Stored) bool {
+			own, _ := events.CauseOf(m.GetReason())
+			return own != cause
+		})
+		if len(page.GetMessages()) > 0 || !page.GetMore() {
+			return page, nil
+		}
+	}
 }
 
 // browseGroup is Browse, but also right with a leader of an older build. That ignores the group, and has no message with one.

@@ -23,8 +23,8 @@ func (s *Messages) purge(c *rest.Request) error {
 	if kind, _, _, _ := events.Split(queue); kind.Durable() && !in.Dead {
 		return rest.BadRequest("open executions need these messages; use `covey execution stop`")
 	}
-	if in.Group != "" {
-		return s.moveGroup(c, &eventspb.BrowseRequest{Queue: queue, Group: in.Group, Dead: in.Dead}, func(seqs []uint64) *eventspb.Txn {
+	if in.Group != "" || in.Cause != "" {
+		return s.moveMatching(c, &eventspb.BrowseRequest{Queue: queue, Group: in.Group, Dead: in.Dead}, in.Cause, func(seqs []uint64) *eventspb.Txn {
 			return &eventspb.Txn{Purges: []*eventspb.Purge{{Queue: queue, Seqs: seqs, Dead: in.Dead}}}
 		})
 	}
@@ -37,8 +37,8 @@ func (s *Messages) redrive(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	if in.Group != "" {
-		return s.moveGroup(c, &eventspb.BrowseRequest{Queue: queue, Group: in.Group, Dead: true}, func(seqs []uint64) *eventspb.Txn {
+	if in.Group != "" || in.Cause != "" {
+		return s.moveMatching(c, &eventspb.BrowseRequest{Queue: queue, Group: in.Group, Dead: true}, in.Cause, func(seqs []uint64) *eventspb.Txn {
 			return &eventspb.Txn{Redrives: []*eventspb.Redrive{{Queue: queue, Seqs: seqs}}}
 		})
 	}
@@ -61,7 +61,7 @@ func (s *Messages) retry(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	if len(in.Seqs) > 0 || in.Group != "" || in.Dead {
+	if len(in.Seqs) > 0 || in.Group != "" || in.Cause != "" || in.Dead {
 		return rest.BadRequest("a retry applies to all messages that wait for one, so it takes no selection")
 	}
 	info, err := s.describeQueue(c, queue)
@@ -77,8 +77,8 @@ func (s *Messages) selection(c *rest.Request) (queue string, in wire.Selection, 
 	if err := c.Decode(&in); err != nil {
 		return "", in, err
 	}
-	if in.Group != "" && len(in.Seqs) > 0 {
-		return "", in, rest.BadRequest("select messages either by their group or by their sequence numbers")
+	if (in.Group != "" || in.Cause != "") && len(in.Seqs) > 0 {
+		return "", in, rest.BadRequest("select messages either by their group and cause, or by their sequence numbers")
 	}
 	queue, err = s.backlogOf(c)
 	return queue, in, err
@@ -116,8 +116,8 @@ func (s *Messages) move(c *rest.Request, dead bool, txn *eventspb.Txn, span *eve
 	}
 }
 
-// moveGroup commits one transaction for each page of the group's messages that req lists. It leaves out those that arrive meanwhile.
-func (s *Messages) moveGroup(c *rest.Request, req *eventspb.BrowseRequest, step func(seqs []uint64) *eventspb.Txn) error {
+// moveMatching commits one transaction for each page of the messages that req and cause select. It leaves out those that arrive meanwhile.
+func (s *Messages) moveMatching(c *rest.Request, req *eventspb.BrowseRequest, cause string, step func(seqs []uint64) *eventspb.Txn) error {
 	rest.SetReadDeadline(c.W, time.Time{}) // its end would cancel the work on a large group
 	info, err := s.describeQueue(c, req.GetQueue())
 	if err != nil {
@@ -128,7 +128,7 @@ func (s *Messages) moveGroup(c *rest.Request, req *eventspb.BrowseRequest, step 
 	var out wire.Moved
 	for {
 		c.AuditDetail(fmt.Sprintf("messages=%d dead=%t group=%.64q", out.Moved, req.GetDead(), req.GetGroup()))
-		page, err := s.browseGroup(c.R.Context(), req)
+		page, err := s.browseCause(c.R.Context(), req, cause)
 		if err != nil {
 			return err
 		}

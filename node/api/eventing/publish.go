@@ -58,6 +58,8 @@ type Messages struct {
 	Control   rest.Control
 	Events    Broker
 	Publisher Publisher
+	Calls     Calls
+	Past      Past
 	Bodies    *rest.Bodies
 	Clock     clock.Clock
 }
@@ -66,7 +68,7 @@ type Messages struct {
 func (s *Messages) Routes() []rest.Route {
 	const source = "/v1/apps/{app}/sources/{kind}/{source}"
 	const waiting = "/v1/apps/{app}/backlog/{waiting}/{queue}"
-	return []rest.Route{
+	return append([]rest.Route{
 		// PublishOne publishes an event, or sends a message to a queue. The body is the payload, or a CloudEvent in
 		// binary, structured or batch mode. X-Covey-Attribute-NAME headers become attributes. Requests with the same ID
 		// are deduplicated for ten minutes. A full source answers 429.
@@ -94,14 +96,14 @@ func (s *Messages) Routes() []rest.Route {
 		// Backlog returns the sizes of an app's queues and streams.
 		{Method: "GET", Path: "/v1/apps/{app}/backlog", Action: auth.Read, Handle: s.backlog, Out: wire.Backlog{}},
 		// Browse lists messages in order, without receiving them.
-		{Method: "GET", Path: waiting, Action: auth.Read, Handle: s.browse, Out: wire.StoredEvents{}, Params: "dead group after max"},
+		{Method: "GET", Path: waiting, Action: auth.Read, Handle: s.browse, Out: wire.StoredEvents{}, Params: "dead group cause after max"},
 		// Purge deletes messages that are not in flight.
 		{Method: "POST", Path: waiting + "/purge", Action: auth.Deploy, Handle: s.purge, In: wire.Selection{}, Out: wire.Moved{}},
 		// Retry makes the messages due that wait for a retry.
 		{Method: "POST", Path: waiting + "/retry", Action: auth.Deploy, Handle: s.retry, Out: wire.Moved{}},
 		// Redrive redrives dead letters.
 		{Method: "POST", Path: waiting + "/redrive", Action: auth.Deploy, Handle: s.redrive, In: wire.Selection{}, Out: wire.Moved{}},
-	}
+	}, s.surveyRoutes()...)
 }
 
 const (

@@ -44,7 +44,7 @@ func (s *Items) exportItems(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	_, page, err := s.scan(c, source, 0)
+	_, page, err := s.scan(c, source, "", 0)
 	if err != nil {
 		return err
 	}

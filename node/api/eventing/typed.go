@@ -31,11 +31,10 @@ func (s *Items) typedSource(c *rest.Request) (*clusterpb.Source, error) {
 func (s *Items) listTyped(c *rest.Request, source *clusterpb.Source) error {
 	q := c.Query()
 	limit := listMax(q)
-	q.Check(q.Get("prefix") == "", "a typed table cannot be listed by prefix; list all of it, or send a Query with a DynamoDB client")
 	if q.Err != nil {
 		return q.Err
 	}
-	t, page, err := s.scan(c, source, int(limit))
+	t, page, err := s.scan(c, source, q.Get("prefix"), int(limit))
 	if err != nil {
 		return err
 	}
@@ -50,7 +49,7 @@ func (s *Items) listTyped(c *rest.Request, source *clusterpb.Source) error {
 }
 
 // scan reads the page that follows the key in ?after=. With a limit of 0, only its size ends it.
-func (s *Items) scan(c *rest.Request, source *clusterpb.Source, limit int) (*typed.Table, typed.Page, error) {
+func (s *Items) scan(c *rest.Request, source *clusterpb.Source, prefix string, limit int) (*typed.Table, typed.Page, error) {
 	t, err := s.Typed.Open(c.R.Context(), source)
 	if err != nil {
 		return nil, typed.Page{}, err
@@ -61,6 +60,10 @@ func (s *Items) scan(c *rest.Request, source *clusterpb.Source, limit int) (*typ
 		if err != nil {
 			return nil, typed.Page{}, requestError(err)
 		}
+	}
+	if prefix != "" {
+		page, err := s.Typed.Search(c.R.Context(), t, prefix, query)
+		return t, page, requestError(err)
 	}
 	page, err := s.Typed.Query(c.R.Context(), t, query)
 	return t, page, requestError(err)

@@ -23,7 +23,7 @@ func (s Audit) Routes() []rest.Route {
 		// records.
 		{
 			Method: "GET", Path: "/v1/audit", Action: auth.Read, On: rest.OnVisible, Handle: s.list,
-			Out: wire.AuditRecords{}, Params: "app actor object outcome before since until limit",
+			Out: wire.AuditRecords{}, Params: "app actor object audit.contains outcome before since until limit",
 		},
 	}
 }
@@ -32,7 +32,7 @@ func (s Audit) Routes() []rest.Route {
 func (Audit) list(c *rest.Request) error {
 	in := c.Query()
 	q := wire.AuditQuery{
-		App: cmp.Or(in.Get("app"), string(c.Caller.App)), Actor: in.Get("actor"), Object: in.Get("object"),
+		App: cmp.Or(in.Get("app"), string(c.Caller.App)), Actor: in.Get("actor"), Object: in.Get("object"), Text: strings.ToLower(in.Get("contains")),
 		Outcome: in.OneOf("outcome", state.AuditOK, state.AuditRefused, state.AuditDenied, state.AuditFailed),
 		Limit:   in.Int("limit", 100, 1, wire.MaxAuditPage), Before: in.Uint("before"),
 		Since: in.Time("since"), Until: in.Time("until"),
@@ -91,7 +91,10 @@ func auditMatches(q *wire.AuditQuery, r *clusterpb.AuditRecord) bool {
 	when := inPeriod && (q.Before == 0 || r.GetSeq() < q.Before)
 	// The first use of a feature has only the names of stored fields to show, even in a new cluster.
 	internal := r.GetAction() == "upgrade" && r.GetObject() == "cluster" && q.Object == ""
-	return who && what && when && !internal
+	if !who || !what || !when || internal {
+		return false
+	}
+	return q.Text == "" || strings.Contains(strings.ToLower(strings.Join([]string{a.GetId(), a.GetDescription(), r.GetAction(), r.GetObject(), r.GetDetail()}, " ")), q.Text)
 }
 
 // within reports whether name is filter or a part of it, as function/cart:3 is of function/cart

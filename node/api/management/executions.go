@@ -11,10 +11,13 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/durable"
 	"github.com/covey-dev/covey/events/durable/durablepb"
 	"github.com/covey-dev/covey/internal/permission"
+	"github.com/covey-dev/covey/internal/printable"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -37,8 +40,8 @@ type Executions struct {
 func (s Executions) Routes() []rest.Route {
 	const execution = "/v1/apps/{app}/executions/{name}/{execution}"
 	routes := []rest.Route{
-		// Executions lists an app's durable executions, newest first.
-		{Method: "GET", Path: "/v1/apps/{app}/executions", Action: auth.Read, Handle: s.list, Out: wire.Executions{}, Params: "function execution.status execution.version open marker max"},
+		// Executions lists an app's durable executions, newest first. With a prefix, it lists those of one function by name.
+		{Method: "GET", Path: "/v1/apps/{app}/executions", Action: auth.Read, Handle: s.list, Out: wire.Executions{}, Params: "function execution.status execution.version execution.prefix open marker max"},
 		// Execution describes an execution, with a timeline of its latest events. Inputs, results and callback IDs
 		// also need the invoke scope.
 		{Method: "GET", Path: execution, Action: auth.Read, Handle: s.show, Out: wire.ExecutionDetail{}, Params: "marker max"},
@@ -74,10 +77,12 @@ func (s Executions) list(c *rest.Request) error {
 	}
 	known := q.Status == "" || slices.Contains(durable.Statuses(), q.Status)
 	in.Check(known, "the status must be one of %s", strings.ToLower(strings.Join(durable.Statuses(), ", ")))
+	prefix := in.Get("prefix")
+	in.Check(prefix == "" || q.Function != "", "a prefix needs a function")
 	if in.Err != nil {
 		return in.Err
 	}
-	out, err := s.page(c, q)
+	out, err := s.explainedPage(c, prefix, q)
 	if err != nil {
 		return err
 	}
@@ -91,11 +96,41 @@ func (s Executions) list(c *rest.Request) error {
 
 func (s Executions) page(c *rest.Request, q durable.Query) (*wire.Executions, error) {
 	found, next, err := s.Engine.List(c.R.Context(), string(rest.AppOf(c.R)), q)
+	return executionsView(found, next), err
+}
+
+func executionsView(found []*durablepb.Execution, next string) *wire.Executions {
 	out := &wire.Executions{Items: []wire.Execution{}, Next: next}
 	for _, x := range found {
 		out.Items = append(out.Items, executionView(x))
 	}
-	return out, err
+	return out
+}
+
+// explainedPage is page with a search by name, and with the reasons of failures.
+func (s Executions) explainedPage(c *rest.Request, prefix string, q durable.Query) (_ *wire.Executions, err error) {
+	ctx, app := c.R.Context(), string(rest.AppOf(c.R))
+	var found []*durablepb.Execution
+	var next string
+	if prefix == "" {
+		found, next, err = s.Engine.List(ctx, app, q)
+	} else {
+		found, next, err = s.Engine.Search(ctx, app, prefix, q)
+	}
+	out := executionsView(found, next)
+	var reading errgroup.Group
+	reading.SetLimit(16)
+	for i, x := range found {
+		if item := &out.Items[i]; item.Failures > 0 || item.Status == "failed" {
+			reading.Go(func() error {
+				why, _ := s.Engine.LastFailure(ctx, durable.RefOf(x)) // the list is useful without it
+				line, _, _ := strings.Cut(why.String(), "\n")
+				item.Reason = printable.Text(line, 200)
+				return nil
+			})
+		}
+	}
+	return out, cmp.Or(err, reading.Wait())
 }
 
 // find returns the execution in the request's path.

@@ -126,7 +126,7 @@ func (t *timeline) addOperation(ctx context.Context, op *durablepb.Operation, at
 		next.Depth = begun.Depth
 		*begun = next
 		return
-	} else if next.Attempt > 1 {
+	} else if begun != nil || next.Attempt > 1 { // a retry or a resumption
 		next.Started = at
 	}
 	place := len(t.entries)

@@ -173,6 +173,8 @@ type Selection struct {
 	Seqs []uint64 `json:"seqs,omitempty"`
 	// Group selects the messages of one group, instead of Seqs.
 	Group string `json:"group,omitempty"`
+	// Cause selects the dead letters with one cause, as a [Survey] names it, instead of Seqs.
+	Cause string `json:"cause,omitempty"`
 	// Dead makes a purge apply to dead letters.
 	Dead bool `json:"dead,omitempty"`
 }

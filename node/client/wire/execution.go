@@ -23,6 +23,8 @@ type Execution struct {
 	Deadline time.Time `json:"deadline,omitzero"`
 	// Failures counts the invocations of an open execution that have failed in a row.
 	Failures uint32 `json:"failures,omitempty"`
+	// Reason is the first line of the last error of one that has failed, or is failing. Only lists have it.
+	Reason string `json:"reason,omitempty"`
 	// Invocation is the request ID of the invocation that is running, if any.
 	Invocation string `json:"invocation,omitempty"`
 }
@@ -32,6 +34,8 @@ type ExecutionQuery struct {
 	Function, Status string
 	Version          uint64
 	Open             bool
+	// Prefix selects a function's executions by the beginning of their names, and orders them by name.
+	Prefix string
 	// Marker is the previous page's Next. Limit is 100 by default.
 	Marker string
 	Limit  int

@@ -170,6 +170,8 @@ type Alias struct {
 	Other       uint64  `json:"other,omitempty"`
 	OtherWeight float64 `json:"other_weight,omitempty"`
 	Description string  `json:"description,omitempty"`
+	// Previous is the version to which a rollback returns, or 0 if there is none. Only a function's description has it.
+	Previous uint64 `json:"previous,omitempty"`
 	// Revision counts changes, and is the ETag of the alias.
 	Revision uint64    `json:"revision"`
 	Updated  time.Time `json:"updated"`

@@ -6,10 +6,15 @@ import "time"
 type Selector struct {
 	Function string `json:"function,omitempty"`
 	// Group also makes the work proportional to that group, and not to its queues.
-	Group  string `json:"group,omitempty"`
-	Status string `json:"status,omitempty" enum:"waiting,running,succeeded,failed,cancelled"`
+	Group string `json:"group,omitempty"`
+	// Status may also name a part of the waiting calls: those that are ready to run, delayed by their sender, or retrying.
+	Status string `json:"status,omitempty" enum:"waiting,running,succeeded,failed,cancelled,ready,delayed,retrying"`
 	// ErrorType is the type of the error with which the handler has failed last, such as ValueError.
 	ErrorType string `json:"error_type,omitempty"`
+	// Cause is that of the last failure, as a [Survey] names it.
+	Cause string `json:"cause,omitempty"`
+	// ID selects one call.
+	ID string `json:"id,omitempty"`
 	// Since and Until bound the time at which a call was accepted. Until is exclusive.
 	Since time.Time `json:"since,omitzero"`
 	Until time.Time `json:"until,omitzero"`

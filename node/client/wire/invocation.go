@@ -88,10 +88,10 @@ type InvocationQuery struct {
 	App string
 	// Function is empty for all functions.
 	Function string
-	// Group, Status, ErrorType, Since and Until are those of a [Selector].
-	Group, Status, ErrorType string
-	Since, Until             time.Time
-	Limit                    int
+	// Group, Status, ErrorType, Cause, Since and Until are those of a [Selector].
+	Group, Status, ErrorType, Cause string
+	Since, Until                    time.Time
+	Limit                           int
 	// Jobs selects only jobs, and Running only running calls.
 	Jobs, Running bool
 }

@@ -29,6 +29,7 @@ func (in *Inspector) inspectEvents(ctx context.Context) (alerts []wire.Alert, no
 	notes = awaitingNotes(view, in.cluster, in.cfg.Triggers.DueCalls(view, found.GetQueues()))
 	notes = append(notes, uncheckedNotes(view, found)...)
 	queues := found.GetQueues()
+	in.discountMaps(ctx, queues)
 	return slices.Concat(stalledAlerts(view, queues), failingAlerts(view, queues), deadLetterAlerts(view, queues)), notes, found.GetStreams()
 }
 

@@ -93,7 +93,10 @@ type Inspector struct {
 	logs     *query.Stream[peerLogQuery, wire.LogLine]
 
 	backfills *query.Query[struct{}, []wire.Backfill]
+	attempts  *query.Query[recordRequest, []wire.FailedAttempt]
+	depths    *query.Query[string, []wire.Depth]
 
+	sampled   depthSamples
 	diagnosis singleflight.Group
 	measured  atomic.Pointer[measurement] // nil unless this node leads
 }
@@ -113,6 +116,8 @@ func New(cfg Config) *Inspector {
 	in.access = query.New(c, "Access", query.Member, query.Timeout, always(cfg.Access.Of))
 	in.outliers = query.New(c, "Outliers", query.Member, query.Timeout, in.ownOutliers)
 	in.backfills = query.New(c, "Backfills", query.Member, query.Timeout, always(in.ownBackfills))
+	in.attempts = query.New(c, "Attempts", query.Member, query.Timeout, always(in.ownAttempts))
+	in.depths = query.New(c, "Depths", query.Member, query.Timeout, always(in.sampled.of))
 	in.logs = query.NewStream(c, "Logs", query.Member, in.ownLogs)
 	return in
 }

@@ -75,6 +75,9 @@ func clip(text string) string {
 
 // Observe implements [invoke.Config.Notable].
 func (h *History) Observe(r wire.Record, failed bool) {
+	if failed && r.Queue != "" {
+		h.failed.add(&r)
+	}
 	g := &Group{Latest: r, Counts: []Count{{uint32(r.Start.Add(time.Duration(r.Took)).Unix() / 60), 1}}}
 	if r.Outcome == invoke.OutcomeStatus {
 		g.Shape = "!" + strconv.Itoa(r.Status) // visitors choose the paths

@@ -98,6 +98,7 @@ type Config struct {
 type History struct {
 	cfg    Config
 	groups groups
+	failed attempts
 
 	mu      sync.Mutex
 	minutes []minute // in the order in which they ended

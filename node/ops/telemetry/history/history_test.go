@@ -153,3 +153,29 @@ func BenchmarkFullDay(b *testing.B) {
 	}
 	b.ReportMetric(used, "MiB")
 }
+
+func TestFailedAttemptsAreRememberedWithinLimits(t *testing.T) {
+	t.Parallel()
+	n := newNode(t.TempDir(), epoch, 1)
+	fail := func(id string, earlier int) {
+		n.failed.add(&wire.Record{App: "shop", Function: "f0", RequestID: id, Start: epoch, EarlierAttempts: uint32(earlier), Error: "KeyError: x\n  at line 1"})
+	}
+	for i := range maxAttempts + 5 {
+		fail("first", i)
+	}
+	if got := n.FailedAttempts("shop", "first"); len(got) != maxAttempts || got[0].Attempt != 6 || got[0].Error != "KeyError: x" {
+		t.Errorf("got %+v", got)
+	}
+	if got := n.FailedAttempts("rival", "first"); got != nil {
+		t.Errorf("another app sees %+v", got)
+	}
+	for i := range maxFailedCalls {
+		fail(fmt.Sprint(i), 0)
+	}
+	if len(n.FailedAttempts("shop", "first")) != 0 || len(n.FailedAttempts("shop", "0")) != 1 {
+		t.Error("the oldest call was not the one to be forgotten")
+	}
+	if n.created = epoch.Add(time.Second); n.FailedAttempts("shop", "0") != nil {
+		t.Error("a later function with the same name has the old attempts")
+	}
+}

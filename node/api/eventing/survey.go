@@ -1,0 +1,230 @@
+package eventing
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"io"
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/async"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/store"
+	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/api/submission"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// Calls counts and reads background work. [async.Calls] implements it.
+type Calls interface {
+	Survey(ctx context.Context, app string, q async.SurveyQuery) (async.Survey, error)
+	Groups(ctx context.Context, req *eventspb.ListGroupsRequest) (_ *eventspb.ListGroupsResponse, reports map[string][]byte, _ error)
+	Reports(ctx context.Context, app string) ([]*eventspb.Item, error)
+	OpenInput(ctx context.Context, app string, m *eventspb.Message) (io.ReadCloser, error)
+}
+
+// Past collects what the nodes remember of background work. Package inspect implements and documents it.
+type Past interface {
+	FailedAttempts(ctx context.Context, app, id string) []wire.FailedAttempt
+	Depths(ctx context.Context, queue string) []wire.Depth
+}
+
+func (s *Messages) surveyRoutes() []rest.Route {
+	const waiting = "/v1/apps/{app}/backlog/{waiting}/{queue}"
+	return []rest.Route{
+		// Survey counts an app's asynchronous calls, or the messages of one queue, by status and by cause. It also lists a page of
+		// those with one status. It changes nothing, and its time does not grow with the backlog.
+		{Method: "POST", Path: "/v1/apps/{app}/survey", Action: auth.Read, Handle: rest.WithBody(s.survey), In: wire.SurveyQuery{}, Out: wire.Survey{}},
+		// SurveyGroups lists an app's groups with their counts. It changes nothing.
+		{Method: "POST", Path: "/v1/apps/{app}/survey/groups", Action: auth.Read, Handle: rest.WithBody(s.surveyGroups), In: wire.GroupQuery{}, Out: wire.Groups{}},
+		// FailedAttempts lists those of an asynchronous call or an event, as far as the nodes remember them, oldest first.
+		{Method: "GET", Path: "/v1/apps/{app}/invocations/{id}/attempts", Action: auth.Read, Handle: s.failedAttempts, Out: wire.List[wire.FailedAttempt]{}},
+		// Depths returns a queue's length in each minute of the last day in which it had messages.
+		{Method: "GET", Path: waiting + "/depths", Action: auth.Read, Handle: s.depths, Out: wire.List[wire.Depth]{}},
+		// Payload returns the whole payload of a message or a dead letter.
+		{Method: "GET", Path: waiting + "/messages/{seq}", Action: auth.Read, Handle: s.payload, Out: rest.Media("application/octet-stream")},
+	}
+}
+
+// checkPaging refuses what no list can serve.
+func checkPaging(after, before string, limit int) error {
+	if after != "" && before != "" || limit < 0 || limit > maxListedMany {
+		return rest.BadRequest("use only one of after and before, and a limit from 0 to " + strconv.Itoa(maxListedMany))
+	}
+	return nil
+}
+
+// neighbours returns the cursors of the pages around one with the given first and last entry. more refers to the direction of the request.
+func neighbours(after, before, first, last string, more bool) (previous, next string) {
+	if after != "" || before != "" && more {
+		previous = first
+	}
+	if before != "" || more {
+		next = last
+	}
+	return previous, next
+}
+
+// survey serves POST …/survey.
+func (s *Messages) survey(c *rest.Request, in wire.SurveyQuery) error {
+	if s.Events == nil {
+		return rest.ErrNoEvents
+	}
+	err := checkPaging(in.After, in.Before, in.Limit)
+	q := async.SurveyQuery{Selector: async.Selector(in.Selector), From: in.After + in.Before, Backward: in.Before != "", Limit: in.Limit}
+	if kind, name, _ := strings.Cut(in.Queue, "/"); err == nil && in.Queue != "" {
+		q.Queue, err = s.findBacklog(c, events.Kind(kind), name)
+	}
+	if err != nil {
+		return err
+	}
+	found, err := s.Calls.Survey(c.R.Context(), string(rest.AppOf(c.R)), q)
+	if err != nil {
+		return err
+	}
+	out := wire.Survey{Counting: found.GetCounting(), Counts: map[string]uint64{}, DeadLetters: found.GetLetters(), OtherCauses: found.GetOtherCauses(), Items: []wire.SurveyItem{}}
+	for stage, n := range found.GetCounts() {
+		if stage := eventspb.Stage(stage); stage != eventspb.Stage_STAGE_UNSPECIFIED {
+			out.Counts[strings.ToLower(strings.TrimPrefix(stage.String(), "STAGE_"))] = n
+		}
+	}
+	for _, cause := range found.GetCauses() {
+		out.Causes = append(out.Causes, wire.Cause{Cause: cause.GetCause(), Count: cause.GetCount(), DeadLetters: cause.GetLetters()})
+	}
+	for _, call := range found.Calls {
+		item := wire.SurveyItem{
+			ID: call.ID, Function: call.Function, Status: call.Stage(), Seq: call.Seq, Group: call.Group, Priority: call.Priority, Attempts: call.Attempts,
+			Reason: call.Reason, Accepted: call.Accepted, Next: call.Next, Finished: call.Finished, Took: wire.Duration(call.Took),
+		}
+		if call.Queue != "" {
+			kind, _, name := trigger.OwnerOf(s.Control.View(), call.Queue)
+			item.Queue = string(kind) + "/" + name
+		}
+		out.Items = append(out.Items, item)
+	}
+	if n := len(found.Calls); n > 0 {
+		out.Previous, out.Next = neighbours(in.After, in.Before, found.Calls[0].Place, found.Calls[n-1].Place, found.GetMore())
+	}
+	return c.Reply(http.StatusOK, out)
+}
+
+// surveyGroups serves POST …/survey/groups.
+func (s *Messages) surveyGroups(c *rest.Request, in wire.GroupQuery) error {
+	if s.Events == nil {
+		return rest.ErrNoEvents
+	}
+	if err := checkPaging(in.After, in.Before, in.Limit); err != nil {
+		return err
+	}
+	req := &eventspb.ListGroupsRequest{
+		App: string(rest.AppOf(c.R)), Prefix: in.Prefix, From: in.After + in.Before, Backward: in.Before != "", Max: int32(cmp.Or(in.Limit, defaultListed)),
+	}
+	out := wire.Groups{Items: []wire.Group{}}
+	if in.Name != "" {
+		req.Names = []string{in.Name}
+	} else if in.Maps {
+		names, err := s.latestMaps(c.R.Context(), req.GetApp())
+		if err != nil {
+			return err
+		}
+		if req.Names = names[:min(len(names), int(req.GetMax()))]; len(names) == 0 {
+			return c.Reply(http.StatusOK, out)
+		}
+	}
+	found, reports, err := s.Calls.Groups(c.R.Context(), req)
+	if err != nil {
+		return err
+	}
+	for _, g := range found.GetGroups() {
+		group := submission.Group(g.GetName(), g.GetInfo())
+		if report := reports[g.GetName()]; len(report) > 0 {
+			if err := json.Unmarshal(report, &group.Map); err != nil {
+				return err
+			}
+		}
+		out.Items = append(out.Items, group)
+	}
+	if n := len(out.Items); n > 0 && req.Names == nil {
+		out.Previous, out.Next = neighbours(in.After, in.Before, out.Items[0].Group, out.Items[n-1].Group, found.GetMore())
+	}
+	return c.Reply(http.StatusOK, out)
+}
+
+// latestMaps returns the groups of an app's maps, the latest to report first.
+func (s *Messages) latestMaps(ctx context.Context, app string) ([]string, error) {
+	reports, err := s.Calls.Reports(ctx, app)
+	revisions := map[string]uint64{}
+	for _, r := range reports {
+		revisions[r.GetKey()] = r.GetRevision()
+	}
+	return slices.SortedFunc(maps.Keys(revisions), func(a, b string) int { return cmp.Compare(revisions[b], revisions[a]) }), err
+}
+
+// failedAttempts serves GET …/invocations/{id}/attempts.
+func (s *Messages) failedAttempts(c *rest.Request) error {
+	return c.Reply(http.StatusOK, wire.List[wire.FailedAttempt]{Items: s.Past.FailedAttempts(c.R.Context(), string(rest.AppOf(c.R)), c.R.PathValue("id"))})
+}
+
+// depths serves GET …/depths.
+func (s *Messages) depths(c *rest.Request) error {
+	queue, err := s.backlogOf(c)
+	if err != nil {
+		return err
+	}
+	return c.Reply(http.StatusOK, wire.List[wire.Depth]{Items: s.Past.Depths(c.R.Context(), queue)})
+}
+
+// payload serves GET …/messages/{seq}.
+func (s *Messages) payload(c *rest.Request) error {
+	m, err := s.messageOf(c)
+	if err != nil {
+		return err
+	}
+	if m.GetContentType() == store.ChangeType { // as a list shows it
+		m = &eventspb.Message{Body: []byte(s.eventOf(c.R.Context(), m, &pageBudget{each: maxPage, all: maxPage}).Text)}
+	}
+	rest.SetReadDeadline(c.W, time.Time{}) // its end would cancel a long download
+	body, err := s.Calls.OpenInput(c.R.Context(), string(rest.AppOf(c.R)), m)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = body.Close() }()
+	h := c.W.Header()
+	h.Set("Content-Type", "application/octet-stream")
+	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("Content-Length", strconv.FormatInt(max(m.GetBlobBytes(), int64(len(m.GetBody()))), 10))
+	h.Set(wire.HeaderLength, h.Get("Content-Length"))
+	c.W.WriteHeader(http.StatusOK)
+	_, _ = io.Copy(c.W, body) // the client detects truncation by Content-Length
+	return nil
+}
+
+// messageOf returns the live message or the dead letter in a request's path.
+func (s *Messages) messageOf(c *rest.Request) (*eventspb.Message, error) {
+	queue, err := s.backlogOf(c)
+	if err != nil {
+		return nil, err
+	}
+	seq, err := strconv.ParseUint(c.R.PathValue("seq"), 10, 64)
+	if err != nil || seq == 0 {
+		return nil, rest.BadRequest("a sequence number is a positive whole number")
+	}
+	for _, dead := range []bool{false, true} { // in the order in which a message moves
+		page, err := s.Events.Browse(c.R.Context(), &eventspb.BrowseRequest{Queue: queue, Dead: dead, After: seq - 1, Max: 1})
+		if err != nil {
+			return nil, err
+		}
+		if found := page.GetMessages(); len(found) > 0 && found[0].GetSeq() == seq {
+			return found[0].GetMessage(), nil
+		}
+	}
+	return nil, rest.NotFound("the message has left its queue")
+}
