@@ -1,14 +1,19 @@
 package e2e
 
 import (
+	"context"
 	"fmt"
+	"html"
 	"io"
 	"net/http"
 	"net/http/cookiejar"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/testenv"
@@ -16,13 +21,13 @@ import (
 
 // visitor is a browser without JavaScript.
 type visitor struct {
-	t      *testing.T
+	t      testing.TB
 	client *http.Client
 	origin string
 }
 
 // visit follows a sign-in link for a token.
-func (c *cluster) visit(t *testing.T, token string) (v *visitor, link string) {
+func (c *cluster) visit(t testing.TB, token string) (v *visitor, link string) {
 	made, err := (&cluster{t: t, nodes: c.nodes, token: strings.TrimSpace(token)}).client(c.nodes[0]).ConsoleLink(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -60,6 +65,12 @@ func (v *visitor) expect(method, path, origin string, status int, want string) (
 	return body
 }
 
+func liveAlias(t *testing.T, c *cluster, function string) wire.Alias {
+	f, err := c.client().Function(t.Context(), "default", function)
+	check(t, err)
+	return f.Aliases[slices.IndexFunc(f.Aliases, func(a wire.Alias) bool { return a.Name == "live" })]
+}
+
 func TestConsoleHasTheRightsOfItsToken(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
@@ -93,23 +104,37 @@ func TestConsoleHasTheRightsOfItsToken(t *testing.T) {
 		confined.expect("GET", path, "", status, "")
 	}
 
+	for path, status := range map[string]int{
+		"calls?app=default": 404, "groups?app=default": 404, "calls/default?id=x": 403, "calls/default/result?id=x": 403, "queues/default/queue/noted-jobs/1": 403,
+		"queues/default/queue/noted-jobs/1/payload": 403, "tables/default/noted-items/download?key=x": 403, "buckets/default/files/download?key=x": 403,
+	} {
+		confined.expect("GET", path, "", status, "")
+	}
+	for _, unknown := range []string{
+		"calls?app=nope", "releases?app=nope", "executions/default/nope", "executions/default/noted/nope", "queues/nope/async/f", "queues/default/async/nope", "calls/default?id=nope",
+	} {
+		admin.expect("GET", unknown, "", 404, "")
+	}
+
 	reader, _ := c.visit(t, o.do("token create --scope read --description reader"))
-	query := "?app=default&name=noted&kind=queue&trigger=t&from=2&to=1&percent=10&node=" + c.id(c.nodes[0])
-	for name := range strings.FieldsSeq("rollback switch shift redrive pause resume drain undrain") {
+	live := liveAlias(t, c, "noted")
+	query := fmt.Sprintf("?app=default&name=noted&from=2&revision=%d&to=1&percent=10&node=%s", live.Revision, c.id(c.nodes[0]))
+	for name := range strings.FieldsSeq("rollback shift drain") {
 		admin.expect("GET", "actions/"+name+query, "", 200, "covey ")
-		reader.expect("POST", "actions/"+name+query, reader.origin, 403, "That failed")
+	}
+	for name := range strings.FieldsSeq("rollback shift promote undo restore pause resume repair repair-all drain undrain retry cancel redrive discard hasten delete") {
+		reader.expect("POST", "actions/"+name+query, reader.origin, 403, "lacks the")
 	}
 	reader.expect("POST", "functions/default/noted/call", reader.origin, 403, "")
 	for _, origin := range []string{"", "null", c.nodes[0].url()} {
 		admin.expect("POST", "actions/rollback"+query, origin, 403, "")
 	}
-	admin.expect("GET", "actions/rollback?app=default&name=x%3Brm", "", 400, "")
-	admin.expect("POST", "actions/rollback?app=default&name=noted&from=3", admin.origin, 400, "version 2 is live now")
+	admin.expect("GET", "actions/rollback?app=default&name=x%3Brm", "", 404, "")
+	admin.expect("POST", "actions/rollback?app=default&name=noted&from=3", admin.origin, 409, "version 2 is live now")
 	admin.expect("GET", "functions/default/noted", "", 200, "runs version 2")
 	admin.expect("POST", "actions/shift"+query, admin.origin, 200, "")
 	admin.expect("GET", "functions/default/noted?tab=versions", "", 200, "10% of calls")
-	admin.expect("POST", "actions/drain"+query, admin.origin, 200, "")
-	admin.expect("GET", "nodes", "", 200, "Stop draining")
+	admin.expect("POST", "actions/drain"+query, admin.origin, 409, "No other node takes calls") // the answer has not seen that warning
 
 	// Functions share the host, so their routes must not get the cookie.
 	if cookies := admin.client.Jar.Cookies(&url.URL{Scheme: "https", Host: c.nodes[0].api, Path: "/app/default/x"}); len(cookies) > 0 {
@@ -147,4 +172,61 @@ func TestIntegrationConsoleLeadsFromAFailureToItsRepair(t *testing.T) {
 		<-n.running().exited
 		n.proc = nil
 	}
+}
+
+// playScenes runs scenes of testdata/consolework.js against a new node. scheme replaces that of the console's address, unless it is empty.
+func playScenes(t *testing.T, scheme, scenes string) {
+	chromium, playwright, axe := testenv.Program(t, "chromium-headless-shell"), testenv.Dependency(t, "playwright"), testenv.Dependency(t, "axe")
+	testenv.Program(t, "/usr/bin/python3")
+	c := newCluster(t, 1)
+	admin, _ := c.visit(t, c.token)
+	origin := admin.origin
+	if scheme != "" {
+		origin = scheme + origin[strings.Index(origin, "://"):]
+	}
+	shell(t, `NODE_PATH=$1/node_modules:$2/node_modules HOME=$3; export NODE_PATH HOME; shift 3; /usr/bin/node testdata/consolework.js "$@"`,
+		playwright, axe, t.TempDir(), chromium, coveyBin, c.nodes[0].dir, c.token, c.nodes[0].api, origin, scenes, os.Getenv("SCREENSHOTS"))
+}
+
+// It is short enough for every commit.
+func TestIntegrationConsoleRetriesCallsAndRunsNoObject(t *testing.T) {
+	testenv.Integration(t)
+	t.Parallel()
+	playScenes(t, "", "failures objects")
+}
+
+// The scene "looks" makes the others check each page with axe-core and with the keyboard. SCREENSHOTS works as above.
+func TestIntegrationConsoleShowsTheWork(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	for _, scenes := range []string{"failures waiting", "map queues", "objects tables", "versions durable nodes"} {
+		t.Run(scenes, func(t *testing.T) { playScenes(t, "", "looks "+scenes) })
+	}
+	t.Run("over HTTPS", func(t *testing.T) { playScenes(t, "https", "failures objects") })
+	t.Run("behind nginx", func(t *testing.T) { playScenes(t, "", "failures objects") })
+}
+
+// console follows a trigger of a topic from its lag to its dead letters.
+func (k *kafkaRig) console(t *testing.T) {
+	k.topic(t, "seen", 1)
+	k.handle(func(context.Context, relayed) any { return nil })
+	k.succeed(t, "trigger create seen relay --kafka k/seen --set start=all --attempts 1")
+	k.lags(t, "seen", 0)
+	k.succeed(t, "trigger pause seen")
+	k.produce(t, &kgo.Record{Topic: "seen", Value: []byte(`"one"`)}, &kgo.Record{Topic: "seen", Value: []byte(`"two"`)})
+	k.lags(t, "seen", 2)
+	admin, _ := k.visit(t, k.token)
+	admin.expect("GET", "queues", "", 200, "2 messages waiting")
+	admin.expect("GET", "queues/default/trigger/seen", "", 200, "2 waiting on k.")
+	paused := admin.expect("GET", "queues/default/trigger/seen", "", 200, "its trigger is paused")
+
+	k.handle(func(context.Context, relayed) any { return make(chan int) }) // it has no JSON, so the function fails
+	_, resume, _ := strings.Cut(paused, `href="/console/actions/resume`)
+	resume, _, _ = strings.Cut(resume, `"`)
+	admin.expect("POST", "actions/resume"+html.UnescapeString(resume), admin.origin, 200, "is active")
+	admin.expect("GET", "queues/default/trigger/seen?status=failed", "", 200, "2 failed messages")
+	admin.expect("GET", "queues/default/trigger/seen?status=failed", "", 200, "JSONDecodeError")
+	admin.expect("GET", "actions/redrive?app=default&queue=trigger/seen", "", 200, "Retry 2 dead letters of trigger/seen")
+	k.succeed(t, "dlq purge trigger/seen --yes")
+	k.succeed(t, "trigger delete seen --yes")
 }

@@ -108,6 +108,7 @@ func TestIntegrationKafka(t *testing.T) {
 		{"backed stream", k.backedStream},
 		{"hostile records", k.hostileRecords},
 		{"stuck partition", k.stuckPartition},
+		{"console", k.console},
 		{"positions", k.positions},
 		{"permissions", k.permissions},
 		{"conformance", func(t *testing.T) { conform(t, k.cluster, k.source()) }},

@@ -2,202 +2,125 @@ package console
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
-	"os"
-	"strconv"
+	"strings"
 
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// action is a change that the console asks about before it makes it. In its texts, ${NAME}
-// stands for a parameter, which is required.
+// action is a change that the console asks about before it makes it.
 type action struct {
-	Verb, Question, Effect, Command, Back string
-	run                                   func(ctx context.Context, c *client.Client, p url.Values) error
+	// scope is the one that the API requires.
+	scope string
+	// plan reads the present state, both before the question and before the change. It fails with [stale] if
+	// that differs from what the link's parameters say that the page showed.
+	plan func(r *request) (*dialog, error)
 }
 
 func actions() map[string]action {
-	const function = "functions/${app}/${name}"
-	pause := func(ctx context.Context, c *client.Client, p url.Values) error {
-		_, err := c.PauseTrigger(ctx, p.Get("app"), p.Get("trigger"))
-		return err
-	}
-	resume := func(ctx context.Context, c *client.Client, p url.Values) error {
-		_, err := c.ResumeTrigger(ctx, p.Get("app"), p.Get("trigger"))
-		return err
-	}
-	drain := func(on bool) func(context.Context, *client.Client, url.Values) error {
-		return func(ctx context.Context, c *client.Client, p url.Values) error {
-			return c.Drain(ctx, p.Get("node"), on)
-		}
-	}
 	return map[string]action{
-		"rollback": {
-			"Roll back", "Roll back ${app}/${name}?", "Calls go to the version that was live before. Version ${from} stays, and can go live again.",
-			"covey rollback ${app}/${name}", function,
-			func(ctx context.Context, c *client.Client, p url.Values) error {
-				if _, err := stillLive(ctx, c, p); err != nil { // a second rollback would go further back
-					return err
-				}
-				_, err := c.Rollback(ctx, p.Get("app"), p.Get("name"), wire.RollbackRequest{})
-				return err
-			},
-		},
-		"restore": {
-			"Roll back", "Return ${app} to release ${to}?", "Its versions, routes and other triggers return at once. Newer triggers are paused, and no data is deleted.",
-			"covey rollback --app ${app} --to ${to}", "releases?app=${app}",
-			func(ctx context.Context, c *client.Client, p url.Values) error {
-				to, err := strconv.ParseUint(p.Get("to"), 10, 64)
-				if err != nil || to == 0 {
-					return fmt.Errorf("%w: that is not a release", client.ErrInvalid)
-				}
-				_, err = c.RollbackApp(ctx, p.Get("app"), wire.AppRollback{To: to, Base: p.Get("base")})
-				return err
-			},
-		},
-		"switch": {
-			"Switch", "Send all calls of ${app}/${name} to version ${to}?", "Version ${from} is live now. Calls that are running finish on their version.",
-			"covey alias set ${app}/${name} live ${to}", function, shift,
-		},
-		"shift": {
-			"Shift traffic", "Send ${percent}% of the calls of ${app}/${name} to version ${to}?", "The rest go to version ${from}.",
-			"covey alias set ${app}/${name} live ${from} --split ${to}=${weight}", function, shift,
-		},
-		"redrive": {
-			"Redrive", "Try the dead letters of ${kind}/${name} again?", "They return to their queue. Unless the cause is fixed, they will fail again.",
-			"covey dlq redrive ${kind}/${name} --app ${app}", "queues",
-			func(ctx context.Context, c *client.Client, p url.Values) error {
-				_, err := c.Redrive(ctx, p.Get("app"), p.Get("kind"), p.Get("name"))
-				return err
-			},
-		},
-		"repair": {
-			"Resume", "Resume ${execution} on the live version of ${app}/${name}?", repairEffect,
-			"covey execution resume ${app}/${name} ${execution} --version live", "executions/${app}/${name}/${execution}",
-			func(ctx context.Context, c *client.Client, p url.Values) error {
-				return repair(ctx, c, p, p.Get("execution"))
-			},
-		},
-		"repair-all": {
-			"Resume all", "Resume all ${status} executions of ${app}/${name} on its live version?", repairEffect,
-			"covey execution resume ${app}/${name} --status ${status} --version live", "executions/${app}/${name}",
-			func(ctx context.Context, c *client.Client, p url.Values) error {
-				q := wire.ExecutionQuery{Function: p.Get("name"), Status: p.Get("status")}
-				_, err := c.EachExecution(ctx, p.Get("app"), q, func(x wire.Execution) error { return repair(ctx, c, p, x.Name) })
-				return err
-			},
-		},
-		"pause": {
-			"Pause", "Pause the trigger ${trigger}?", "It stops calling ${name} until you resume it.",
-			"covey trigger pause ${app}/${trigger}", function, pause,
-		},
-		"resume": {
-			"Resume", "Resume the trigger ${trigger}?", "It starts calling ${name} again.",
-			"covey trigger resume ${app}/${trigger}", function, resume,
-		},
-		"drain": {
-			"Drain", "Drain the node ${node}?", "It finishes its calls and takes no new ones. The other nodes take over its functions.",
-			"covey node drain ${node}", "nodes", drain(true),
-		},
-		"undrain": {"Stop draining", "Stop draining the node ${node}?", "It takes calls again.", "covey node resume ${node}", "nodes", drain(false)},
+		"rollback": {"deploy", planRollback}, "shift": {"deploy", planShift}, "promote": {"deploy", planPromote}, "undo": {"deploy", planUndo},
+		"restore": {"deploy", planRestore}, "pause": {"deploy", planPause(true)}, "resume": {"deploy", planPause(false)},
+		"repair": {"deploy", planRepair}, "repair-all": {"deploy", planRepairAll}, "drain": {"admin", planDrain(true)}, "undrain": {"admin", planDrain(false)},
+		"retry": {"invoke", planRetry}, "cancel": {"invoke", planCancel},
+		"redrive": {"deploy", planLetters(false)}, "discard": {"deploy", planLetters(true)}, "hasten": {"deploy", planHasten}, "delete": {"deploy", planDelete},
 	}
 }
 
-const repairEffect = "If the code begins with an execution's finished steps, they do not run again. Other code is refused."
+// dialog is the question about an action, and the means to carry it out.
+type dialog struct {
+	Verb, Question, Effect string
+	// Warning names a consequence that is easy to miss.
+	Warning string
+	Command command
+	// Back is the page that shows the change.
+	Back string
+	// Plan is that of an app's rollback.
+	Plan *wire.Plan
+	// Seen stands for what the dialog says beyond its link. The answer carries it, and counts only if it is still true.
+	Seen string
+	// covers replaces the comparison of the answer's Seen with the present one. It may be nil.
+	covers func(seen string) bool
+	// run returns what it has done, as a sentence.
+	run func(ctx context.Context) (string, error)
 
-func repair(ctx context.Context, c *client.Client, p url.Values, execution string) error {
-	_, err := c.ResumeExecution(ctx, p.Get("app"), p.Get("name"), execution, wire.ExecutionChange{Version: "live"})
-	return err
+	// Risk is what the API wants confirmed, and Failure why the last answer had no effect.
+	Risk    string
+	Failure error
 }
 
-// stillLive returns the revision of the alias live, if the version "from" that the page showed is still live.
-func stillLive(ctx context.Context, c *client.Client, p url.Values) (revision uint64, _ error) {
-	f, err := c.Function(ctx, p.Get("app"), p.Get("name"))
-	if err != nil {
-		return 0, err
-	}
-	if fmt.Sprint(f.Live) != p.Get("from") {
-		return 0, fmt.Errorf("%w: version %d is live now; open the function's page again", client.ErrInvalid, f.Live)
-	}
-	for _, a := range f.Aliases {
-		if a.Name == "live" {
-			revision = a.Revision
-		}
-	}
-	return revision, nil
+func problem(status int, code wire.Code, format string, args ...any) error {
+	return &client.Error{Problem: wire.Problem{Status: status, Code: code, Detail: fmt.Sprintf(format, args...)}}
 }
 
-func shift(ctx context.Context, c *client.Client, p url.Values) error {
-	revision, err := stillLive(ctx, c, p)
-	if err != nil {
-		return err
-	}
-	number := func(name string) uint64 {
-		n, _ := strconv.ParseUint(p.Get(name), 10, 64) // the API refuses 0
-		return n
-	}
-	change := wire.AliasChange{Version: number("to")}
-	if p.Has("weight") {
-		change = wire.AliasChange{Version: number("from"), Other: number("to"), OtherWeight: float64(number("percent")) / 100}
-	}
-	_, err = c.PutAlias(ctx, p.Get("app"), p.Get("name"), "live", change, revision)
-	return err
+func notFound(format string, args ...any) error {
+	return problem(http.StatusNotFound, wire.CodeNotFound, format, args...)
 }
 
-// actionLink takes the parameters as names and values in turn.
-func actionLink(name string, parameters ...string) string {
+// stale refuses an action whose page is out of date.
+func stale(format string, args ...any) error {
+	return problem(http.StatusConflict, wire.CodeConflict, "nothing was changed, because the page was out of date: "+format, args...)
+}
+
+// to adds parameters to a link, given as names and values in turn. It leaves out empty ones.
+func to(path string, parameters ...any) string {
 	values := url.Values{}
 	for i := 0; i+1 < len(parameters); i += 2 {
-		values.Set(parameters[i], parameters[i+1])
+		if text := fmt.Sprint(parameters[i+1]); text != "" {
+			values.Set(fmt.Sprint(parameters[i]), text)
+		}
 	}
-	return link("actions", name) + "?" + values.Encode()
+	return strings.TrimSuffix(path+"?"+values.Encode(), "?")
+}
+
+// actionLink leads to an action's dialog. It is empty if the scopes do not allow the action.
+func (s Scopes) actionLink(name string, parameters ...any) string {
+	if !s.has(actions()[name].scope) {
+		return ""
+	}
+	return to(link("actions", name), parameters...)
 }
 
 // confirm asks on GET, and acts on POST.
 func confirm(r *request) (*page, error) {
-	name := r.PathValue("action")
-	p := r.URL.Query()
-	p.Del("weight")
-	if percent, err := strconv.Atoi(p.Get("percent")); name == "shift" && (percent == 100 || p.Get("from") == p.Get("to")) {
-		name = "switch"
-	} else if name == "shift" && err == nil {
-		p.Set("weight", fmt.Sprint(float64(percent)/100))
+	a, known := actions()[r.PathValue("action")]
+	if !known {
+		return nil, notFound("this is not an action of the console")
 	}
-	a, valid := actions()[name]
-	for _, text := range []*string{&a.Question, &a.Effect, &a.Command, &a.Back} {
-		*text = os.Expand(*text, func(parameter string) string {
-			valid = valid && word().MatchString(p.Get(parameter))
-			return p.Get(parameter)
-		})
+	if !r.scopes.has(a.scope) {
+		return nil, problem(http.StatusForbidden, wire.CodeDenied, "your token lacks the %s scope", a.scope)
 	}
-	if !valid {
-		return nil, fmt.Errorf("%w: this is not an action of the console", client.ErrInvalid)
+	d, err := a.plan(r)
+	if err != nil {
+		return nil, err
 	}
-	out := &page{template: "confirm", Title: a.Question}
-	var err error
-	if r.Method == http.MethodPost {
-		if err = a.run(r.Context(), r.api, p); err == nil {
-			return &page{location: Prefix + a.Back}, nil
-		}
-		out.status = statusOf(err)
+	if back := r.params.Get("back"); isPage(back) {
+		d.Back = back
 	}
-	d := dialog{action: a}
-	if name == "restore" {
-		to, _ := strconv.ParseUint(p.Get("to"), 10, 64) // run refuses 0
-		if d.Plan.V, d.Plan.Err = r.api.RollbackApp(r.Context(), p.Get("app"), wire.AppRollback{To: to, DryRun: true}); d.Plan.Err == nil {
-			d.Target = actionLink(name, "app", p.Get("app"), "to", p.Get("to"), "base", d.Plan.V.Base)
-		}
+	p := &page{template: "confirm", Title: d.Question, Data: d}
+	if r.Method != http.MethodPost {
+		return p, nil
 	}
-	out.Data = part[dialog]{d, err}
-	return out, nil
-}
-
-// dialog asks about an action. The rollback of an app has a plan, and a target that commits only that plan.
-type dialog struct {
-	action
-	Plan   part[*wire.Plan]
-	Target string
+	done := ""
+	if seen := r.PostForm.Get("seen"); seen == d.Seen || d.covers != nil && d.covers(seen) {
+		done, err = d.run(r.Context())
+	} else {
+		err = stale("this is how things are now")
+	}
+	if err == nil {
+		back, _ := url.Parse(d.Back) // isPage has parsed it, or the plan has built it
+		back.RawQuery = params(back.Query()).with("done", r.console.notices.issue(done, r.now.Add(LinkLifetime))).Encode()
+		return &page{location: back.String()}, nil
+	}
+	if e, ok := errors.AsType[*client.Error](err); ok && e.Risk != "" {
+		d.Risk = e.Risk
+	} else {
+		d.Failure = err
+	}
+	p.status = statusOf(err)
+	return p, nil
 }

@@ -13,6 +13,7 @@ import (
 	"io/fs"
 	"net/http"
 	"path"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -43,10 +44,17 @@ type Config struct {
 	API http.Handler
 	// APIPort is the port on which this node serves routes.
 	APIPort string
-	// Check returns why a token is not accepted, or nil.
-	Check  func(token string) error
+	// Check returns a token's scopes, or why it is not accepted.
+	Check  func(token string) (Scopes, error)
 	Now    func() time.Time
 	Logger zerolog.Logger
+}
+
+// Scopes says what a token may do besides reading. Pages offer no action that the API would refuse for its scope.
+type Scopes struct{ Invoke, Deploy, Admin bool }
+
+func (s Scopes) has(scope string) bool {
+	return scope == "invoke" && s.Invoke || scope == "deploy" && s.Deploy || scope == "admin" && s.Admin
 }
 
 // Console is an [http.Handler]. It is safe for concurrent use.
@@ -54,19 +62,25 @@ type Console struct {
 	cfg             Config
 	handler         http.Handler
 	links, sessions secrets
-	active, calls   chan struct{} // semaphores; slow test calls must delay no page
-	templates       func() map[string]*template.Template
+	// notices holds the outcomes of actions. A link names one by its secret, so nobody can make a page say something else.
+	notices       secrets
+	rates         rates
+	active, calls chan struct{} // semaphores; slow test calls must delay no page
+	templates     sync.Map      // by Scopes; see templatesFor
 }
 
 // New returns a console without sessions.
 func New(cfg Config) *Console {
-	c := &Console{cfg: cfg, active: make(chan struct{}, maxActive), calls: make(chan struct{}, maxActive), templates: sync.OnceValue(parseTemplates)}
+	c := &Console{cfg: cfg, active: make(chan struct{}, maxActive), calls: make(chan struct{}, maxActive)}
 	mux := http.NewServeMux()
 	for pattern, page := range map[string]func(*request) (*page, error){
 		"GET {$}": overview, "GET functions": functions, "GET functions/{app}/{name}": function, "POST functions/{app}/{name}/call": testCall,
-		"GET invocations/{id}": invocation, "GET queues": queues, "GET queues/{app}/{kind}/{name}": deadLetters,
+		"GET invocations/{id}": invocation, "GET calls": calls, "GET calls/{app}": call, "GET calls/{app}/result": downloadResult, "GET groups": groups,
+		"GET queues": queues, "GET queues/{app}/{kind}/{name}": queue,
+		"GET queues/{app}/{kind}/{name}/{seq}": message, "GET queues/{app}/{kind}/{name}/{seq}/payload": downloadPayload,
 		"GET executions/{app}/{name}": executions, "GET executions/{app}/{name}/{execution}": execution,
-		"GET tables": tables, "GET tables/{app}/{name}": table, "GET buckets": buckets, "GET buckets/{app}/{name}": bucket,
+		"GET tables": tables, "GET tables/{app}/{name}": table, "GET tables/{app}/{name}/item": item, "GET tables/{app}/{name}/download": downloadItem,
+		"GET buckets": buckets, "GET buckets/{app}/{name}": bucket, "GET buckets/{app}/{name}/object": object, "GET buckets/{app}/{name}/download": downloadObject,
 		"GET domains": domains, "GET secrets": secretNames,
 		"GET releases": releases, "GET nodes": nodes, "GET activity": activity, "GET usage": usage, "GET actions/{action}": confirm, "POST actions/{action}": confirm,
 	} {
@@ -105,38 +119,47 @@ type page struct {
 	template string
 	// location, if set, is where to send the browser instead.
 	location string
-	status   int
+	// send, if set, writes a download instead. It returns an error only if it has written nothing.
+	send   func(http.ResponseWriter) error
+	status int
 
 	// Title is the page's answer. Tone is "bad", "warn" or empty.
 	Title, Tone string
 	// Section is the current entry of the menu.
 	Section string
 	// Command shows the same on the command line.
-	Command  string
-	Data     any
+	Command command
+	Data    any
+	// Notice is the outcome of the action that has led here.
+	Notice   string
 	URL      string
+	Params   params
 	Now      time.Time
 	SignedIn bool
+	Scopes   Scopes
 }
 
 // request is a request of a person who has signed in.
 type request struct {
 	*http.Request
+	params  params
+	console *Console
+	token   string
+	scopes  Scopes
 	api     *client.Client
-	apiPort string
 	now     time.Time
 
 	loading sync.WaitGroup
 }
 
+// refreshes reports whether the request only updates the live part of a page.
+func refreshes(r *http.Request) bool { return r.Header.Get("HX-Request") != "" }
+
 func (c *Console) signedIn(build func(*request) (*page, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		token := c.tokenOf(r)
-		if token == "" && r.Header.Get("HX-Request") != "" {
-			w.Header().Set("HX-Redirect", Prefix+"signin")
-			return
-		} else if token == "" {
-			http.Redirect(w, r, Prefix+"signin", http.StatusSeeOther)
+		token, scopes := c.tokenOf(r)
+		if token == "" {
+			toSignIn(w, r)
 			return
 		}
 		// Someone who has signed in does not share the strangers' memory or connections.
@@ -165,8 +188,13 @@ func (c *Console) signedIn(build func(*request) (*page, error)) http.Handler {
 			if err != nil {
 				return nil, err
 			}
-			return build(&request{Request: r, api: api, apiPort: c.cfg.APIPort, now: c.cfg.Now()})
+			return build(&request{Request: r, params: params(r.URL.Query()), console: c, token: token, scopes: scopes, api: api, now: c.cfg.Now()})
 		}()
+		if err == nil && p.send != nil { // without a slot, because the browser sets the pace
+			if err = p.send(w); err == nil {
+				return
+			}
+		}
 		if err != nil {
 			p = &page{template: "error", status: statusOf(err), Title: http.StatusText(statusOf(err)), Tone: "bad", Data: err}
 		}
@@ -174,9 +202,30 @@ func (c *Console) signedIn(build func(*request) (*page, error)) http.Handler {
 			http.Redirect(w, r, p.location, http.StatusSeeOther)
 			return
 		}
-		p.SignedIn = true
+		p.SignedIn, p.Scopes = true, scopes
 		c.render(w, r, p)
 	})
+}
+
+// apps returns the names of the apps that the token sees.
+func (r *request) apps() (names []string, _ error) {
+	ctx, cancel := context.WithTimeout(r.Context(), partTimeout)
+	defer cancel()
+	all, err := r.api.Apps(ctx)
+	for _, app := range all {
+		if !strings.Contains(app.Name, "*") { // a pattern only holds quotas
+			names = append(names, app.Name)
+		}
+	}
+	return names, err
+}
+
+// checkApp refuses an app that is not among those that the token sees.
+func checkApp(apps []string, app string) error {
+	if app != "" && !slices.Contains(apps, app) {
+		return notFound("there is no app %.100q", app)
+	}
+	return nil
 }
 
 func statusOf(err error) int {
@@ -190,9 +239,11 @@ func statusOf(err error) int {
 
 func (c *Console) render(w http.ResponseWriter, r *http.Request, p *page) {
 	p.URL = r.URL.RequestURI()
+	p.Params = params(r.URL.Query())
 	p.Now = c.cfg.Now()
+	p.Notice = c.notices.token(p.Params.Get("done"), p.Now, false)
 	var text bytes.Buffer
-	if err := c.templates()[p.template].ExecuteTemplate(&text, "layout.html", p); err != nil {
+	if err := c.templatesFor(p.Scopes)[p.template].ExecuteTemplate(&text, "layout.html", p); err != nil {
 		c.cfg.Logger.Error().Err(err).Str("page", p.template).Msg("cannot render a page of the console")
 		http.Error(w, "this page failed; see the node's log", http.StatusInternalServerError)
 		return
@@ -202,9 +253,18 @@ func (c *Console) render(w http.ResponseWriter, r *http.Request, p *page) {
 	_, _ = w.Write(text.Bytes()) // the browser may have left
 }
 
-func parseTemplates() map[string]*template.Template {
+// templatesFor returns the pages for a token. The function "action" in them leaves out what the scopes do not allow.
+func (c *Console) templatesFor(s Scopes) map[string]*template.Template {
+	all, parsed := c.templates.Load(s)
+	if !parsed {
+		all, _ = c.templates.LoadOrStore(s, parseTemplates(s))
+	}
+	return all.(map[string]*template.Template)
+}
+
+func parseTemplates(s Scopes) map[string]*template.Template {
 	all := map[string]*template.Template{}
-	shared := template.Must(template.New("").Funcs(formats()).ParseFS(files, "templates/layout.html", "templates/parts.html"))
+	shared := template.Must(template.New("").Funcs(formats(s)).ParseFS(files, "templates/layout.html", "templates/parts.html"))
 	pages, _ := fs.Glob(files, "templates/pages/*.html") // the pattern is valid
 	for _, file := range pages {
 		all[strings.TrimSuffix(path.Base(file), ".html")] = template.Must(template.Must(shared.Clone()).ParseFS(files, file))

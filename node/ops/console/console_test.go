@@ -31,7 +31,7 @@ func browse(t *testing.T, target string) string {
 		"/v1/call-problems":                  wire.List[wire.Alert]{Items: []wire.Alert{{Severity: wire.Critical, Function: "shop/invoice", Version: "shop/invoice:2"}}},
 		"/v1/sources":                        wire.List[wire.Source]{Items: []wire.Source{orders}},
 		"/v1/apps/shop/sources/table/orders": orders,
-		"/v1/apps/shop/tables/orders/items":  wire.Items{Typed: true, More: true, Items: []wire.Item{{Key: `{"id":"a&b"}`, Text: `{"note":"<script>"}`}}},
+		"/v1/apps/shop/tables/orders/items":  wire.Items{Typed: true, More: true, Next: `{"id":"a&b"}`, Items: []wire.Item{{Key: `{"id":"a&b"}`, Text: `{"note":"<script>"}`}}},
 		"/v1/apps/shop/tables/orders/status": wire.TableStatus{
 			Indexes:  []wire.IndexStatus{{Name: "byDay", State: wire.IndexReady}, {Name: "byPhase", State: wire.IndexBuilding}},
 			Backfill: &wire.Backfill{Indexes: []string{"byPhase"}, Done: 1, Items: 4, Error: "quota exceeded", Remedy: "raise it"},
@@ -61,7 +61,7 @@ func browse(t *testing.T, target string) string {
 		}
 		_ = json.NewEncoder(w).Encode(replies[r.URL.Path])
 	})
-	c := New(Config{API: api, APIPort: "7070", Now: time.Now, Check: func(string) error { return nil }})
+	c := New(Config{API: api, APIPort: "7070", Now: time.Now, Check: func(string) (Scopes, error) { return Scopes{Deploy: true}, nil }})
 	w, r := httptest.NewRecorder(), httptest.NewRequest("GET", Prefix+target, nil)
 	r.AddCookie(&http.Cookie{Name: cookieName(r), Value: c.sessions.issue("token", now.Add(time.Hour))})
 	c.ServeHTTP(w, r)
@@ -105,7 +105,7 @@ func TestTablesShowTheirIndexesAndItems(t *testing.T) {
 	body := browse(t, "tables") + browse(t, "tables/shop/orders")
 	for _, want := range []string{
 		`href="/console/tables/shop/orders"`, "is stuck building index byPhase", "quota exceeded", "raise it", "byDay", "ready", "byPhase", "25% (1 of 4 items)",
-		`?after=%7b%22id%22%3a%22a%26b%22%7d`, "<div>&#34;a&amp;b&#34;</div>", ": &#34;&lt;script&gt;",
+		"<div>&#34;a&amp;b&#34;</div>", ": &#34;&lt;script&gt;", `?after=%7B%22id%22%3A%22a%26b%22%7D`,
 	} {
 		_, after, found := strings.Cut(body, want)
 		if !found {
@@ -117,7 +117,7 @@ func TestTablesShowTheirIndexesAndItems(t *testing.T) {
 
 func TestADeepPrefixDoesNotInflateABucketsPage(t *testing.T) {
 	t.Parallel()
-	if body := browse(t, "buckets/shop/files?prefix=a/b/"); !strings.Contains(body, `"?prefix=a%2f">a</a> / <a href="?prefix=a%2fb%2f">b<`) {
+	if body := browse(t, "buckets/shop/files?prefix=a/b/"); !strings.Contains(body, `?prefix=a%2F">a</a> / <a href="/console/buckets/shop/files?prefix=a%2Fb%2F">b<`) {
 		t.Errorf("the page lacks the way to its folder:\n%s", body)
 	}
 	if body := browse(t, "buckets/shop/files?prefix="+strings.Repeat("/", 4000)); len(body) > 64<<10 {
@@ -138,5 +138,50 @@ func TestATokenDisplacesOnlyItsOwnSessions(t *testing.T) {
 	}
 	if s.token(other, now.Add(time.Second), false) != "" {
 		t.Error("an expired session works")
+	}
+}
+
+func TestOnlyPagesOfTheConsoleAreReturnedTo(t *testing.T) {
+	t.Parallel()
+	for link, want := range map[string]bool{
+		"/console/": true, "/console/calls?app=a&cause=..%2F": true,
+		"": false, "//example.com/console/": false, "https://example.com/console/": false, "/console/../app/x": false, "/console/%2e%2e/app": false, `/console/..\x`: false,
+	} {
+		if isPage(link) != want {
+			t.Errorf("isPage(%q) is not %t", link, want)
+		}
+	}
+}
+
+func TestCommandsKeepUsersTextAsText(t *testing.T) {
+	t.Parallel()
+	got := covey("invocation show").flags("group", "it's $(x)", "cause", "").operand("-a b")
+	if want := command(`covey invocation show --group 'it'\''s $(x)' -- '-a b'`); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestAPreviewSaysHowMuchItShows(t *testing.T) {
+	t.Parallel()
+	text := []byte("x" + strings.Repeat("é", previewBytes))
+	if c := contentOf(text, 0, ""); c.Binary || c.Shown != previewBytes-1 || c.Size != int64(len(text)) {
+		t.Errorf("text that is cut within a character shows %d of %d bytes, binary %t", c.Shown, c.Size, c.Binary)
+	}
+	if c := contentOf([]byte("<svg xmlns='http://www.w3.org/2000/svg'>\x00"), 0, ""); c.Image {
+		t.Error("an SVG counts as an image")
+	}
+}
+
+func TestARateCoversTheLastHalfMinute(t *testing.T) {
+	t.Parallel()
+	var r rates
+	start := time.Now()
+	for _, step := range []struct {
+		second, done int
+		want         float64
+	}{{0, 100, -1}, {10, 150, 5}, {40, 750, 20}, {41, 0, -1}} {
+		if got := r.observe([2]string{"app", "group"}, uint64(step.done), start.Add(time.Duration(step.second)*time.Second)); got != step.want {
+			t.Errorf("after %d s, the rate is %v, want %v", step.second, got, step.want)
+		}
 	}
 }

@@ -13,20 +13,22 @@ func executions(r *request) (*page, error) {
 		App   string
 		Query wire.ExecutionQuery
 		Page  part[wire.Executions]
-	}{App: r.PathValue("app"), Query: wire.ExecutionQuery{Function: r.PathValue("name"), Status: r.Form.Get("status"), Marker: r.Form.Get("marker"), Limit: 50}}
+		Pager pager
+	}{App: r.PathValue("app"), Query: wire.ExecutionQuery{
+		Function: r.PathValue("name"), Status: r.params.Get("status"), Prefix: strings.TrimSpace(r.params.Get("prefix")), Marker: r.params.Get("after"), Limit: rowsPerPage,
+	}}
 	load(r, &d.Page, func(ctx context.Context) (wire.Executions, error) {
-		return value(r.api.Executions(ctx, d.App, d.Query))
+		found, err := value(r.api.Executions(ctx, d.App, d.Query))
+		if err == nil && len(found.Items) == 0 { // executions may outlast their function
+			_, err = r.api.Function(ctx, d.App, d.Query.Function)
+		}
+		return found, err
 	})
 	r.loading.Wait()
-	if d.Page.Err != nil {
-		return nil, d.Page.Err
-	}
+	d.Pager = r.params.pagesUpTo(d.Page.V.Next)
 	name := d.App + "/" + d.Query.Function
-	p := &page{template: "executions", Section: "Functions", Title: "Executions of " + name, Data: &d}
-	if word().MatchString(d.App) && word().MatchString(d.Query.Function) {
-		p.Command = "covey execution list " + name
-	}
-	return p, nil
+	shows := covey("execution list", name).flags("status", d.Query.Status, "prefix", d.Query.Prefix, "marker", d.Query.Marker, "limit", rowsPerPage)
+	return &page{template: "executions", Section: "Functions", Title: "Executions of " + name, Command: shows, Data: &d}, d.Page.Err
 }
 
 func execution(r *request) (*page, error) {
@@ -36,7 +38,8 @@ func execution(r *request) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &page{template: "execution", Section: "Functions", Tone: statusTone(x.Status), Command: fmt.Sprintf("covey execution show %s/%s %s", x.App, x.Function, x.Name), Data: x}
+	shows := covey("execution show", x.App+"/"+x.Function).flags("marker", r.params.Get("marker")).operand(x.Name)
+	p := &page{template: "execution", Section: "Functions", Tone: statusTone(x.Status), Command: shows, Data: x}
 	switch {
 	case !x.Ended.IsZero():
 		p.Title = fmt.Sprintf("%s %s after %s.", x.Name, strings.ReplaceAll(x.Status, "_", " "), duration(x.Ended.Sub(x.Started)))

@@ -5,9 +5,8 @@ import (
 	"fmt"
 	"html/template"
 	"net/url"
-	"regexp"
+	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/covey-dev/covey/internal/setting"
@@ -15,20 +14,38 @@ import (
 )
 
 // formats returns the functions that templates can call. None returns unescaped HTML.
-func formats() template.FuncMap {
+func formats(s Scopes) template.FuncMap {
 	return template.FuncMap{
-		"number": number, "duration": duration, "bytes": size, "percent": percent, "plural": plural, "link": link, "action": actionLink,
+		"number": number, "duration": duration, "bytes": size, "percent": percent, "plural": plural, "link": link, "to": to, "action": s.actionLink,
 		"join": strings.Join, "trimPrefix": strings.TrimPrefix, "reason": reason, "sentence": sentence, "tone": statusTone,
-		"firstLine": func(text string) string {
-			line, _, _ := strings.Cut(strings.TrimPrefix(text, "function: "), "\n")
-			return fmt.Sprintf("%.200s", line)
-		},
+		"firstLine": firstLine, "clip": clip, "name": visible, "stage": stageLabel, "stamp": stamp, "share": share, "live": liveAlias, "isPage": isPage,
 		"cause":  func(text string) string { return strings.TrimPrefix(text, "function: ") },
-		"clip":   func(text string) string { return fmt.Sprintf("%.2000s", text) },
 		"pieces": func(text string) []string { return strings.Split(text, "`") },
 		"odd":    func(i int) bool { return i%2 == 1 },
 		"list":   func(items ...any) []any { return items },
 	}
+}
+
+// clip returns the first characters of a text, and an ellipsis if it has more.
+func clip(most int, text string) string {
+	if short := fmt.Sprintf("%.*s", most, text); len(short) < len(text) {
+		return short + "…"
+	}
+	return text
+}
+
+// firstLine returns the beginning of an error, for a list.
+func firstLine(text string) string {
+	line, _, _ := strings.Cut(strings.TrimPrefix(text, "function: "), "\n")
+	return clip(200, line)
+}
+
+// visible quotes a name that would look like another: one with white space at an end, or with a character that has no shape.
+func visible(name string) string {
+	if name != strings.TrimSpace(name) || strings.ContainsFunc(name, func(r rune) bool { return !strconv.IsPrint(r) }) {
+		return strconv.Quote(name)
+	}
+	return name
 }
 
 // number groups digits in threes.
@@ -89,6 +106,3 @@ func reason(err error) string {
 	}
 	return err.Error()
 }
-
-// word matches what is safe in a command that someone may paste into a shell.
-var word = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^\w[\w.:@-]{0,199}$`) })

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -25,6 +26,7 @@ func functions(r *request) (*page, error) {
 		Triggers  part[[]wire.Trigger]
 		Functions []*functionRow
 		Search    string
+		Pager     pager
 	}
 	d.Traffic.load(r, "", "")
 	load(r, &d.All, func(ctx context.Context) ([]wire.Function, error) { return r.api.Functions(ctx, "") })
@@ -32,13 +34,20 @@ func functions(r *request) (*page, error) {
 	r.loading.Wait()
 	d.Functions = d.Traffic.rank(d.All.V)
 	r.addAddresses(d.Functions, d.Triggers.V)
-	p := &page{template: "functions", Section: "Functions", Command: "covey invocation stats", Title: plural(len(d.Functions), "function"), Data: &d}
+	p := &page{template: "functions", Section: "Functions", Title: plural(len(d.Functions), "function"), Data: &d}
 	if failing := slices.DeleteFunc(slices.Clone(d.Functions), func(f *functionRow) bool { return f.Failing == 0 }); len(failing) > 0 {
 		p.Title = fmt.Sprintf("%s, %d failing", p.Title, len(failing))
 		p.Tone = "bad"
 	}
-	d.Search = r.Form.Get("search")
-	d.Functions = slices.DeleteFunc(d.Functions, func(f *functionRow) bool { return !f.matches(d.Search) })
+	var apps []string
+	for _, f := range d.All.V {
+		apps = append(apps, f.App)
+	}
+	p.Command = "covey function list --all; " + covey("invocation stats").flags("since", d.Traffic.Range).inEach(slices.Compact(slices.Sorted(slices.Values(apps))))
+	if d.Search = r.params.Get("search"); d.Search != "" {
+		d.Functions = slices.DeleteFunc(d.Functions, func(f *functionRow) bool { return !f.matches(d.Search) })
+	}
+	d.Functions, d.Pager = pageOf(r.params, d.Functions)
 	return p, d.All.Err
 }
 
@@ -50,29 +59,20 @@ type versionRow struct {
 	Share float64
 }
 
-// logFilter holds the fields of the form above a function's log. From and To are in UTC, and may be empty.
-type logFilter struct{ Search, Level, From, To string }
-
-// shownLines is how many of the latest matches a function's page has.
+// shownLines is how many of the latest matches a page has of a log.
 const shownLines = 100
 
-func (f logFilter) query(app, function string) (wire.LogQuery, error) {
-	since, badFrom := formTime(f.From)
-	until, badTo := formTime(f.To)
+// logQuery reads the form above a function's log.
+func logQuery(p params, f *wire.Function) (wire.LogQuery, error) {
+	since, badFrom := p.time("from")
+	until, badTo := p.time("to")
 	if !until.IsZero() {
 		until = until.Add(time.Minute) // the form has no seconds
 	}
-	query := wire.LogQuery{App: app, Function: function, Text: f.Search, Level: f.Level, Since: since, Until: until, Tail: shownLines}
-	return query, cmp.Or(badFrom, badTo)
-}
-
-// formTime reads an input of the type datetime-local.
-func formTime(text string) (time.Time, error) {
-	t, err := time.Parse("2006-01-02T15:04", text)
-	if err != nil && text != "" {
-		return t, fmt.Errorf("%.40q is not a time such as 2026-12-24T18:00", text)
-	}
-	return t, nil
+	before, badBefore := p.time("before")
+	return wire.LogQuery{
+		App: f.App, Function: f.Name, RequestID: p.Get("request"), Text: p.Get("search"), Level: p.Get("level"), Since: since, Until: cmp.Or(before, until), Tail: shownLines,
+	}, cmp.Or(badFrom, badTo, badBefore)
 }
 
 // tab is a part of a function's page.
@@ -86,14 +86,17 @@ type functionData struct {
 	All      part[[]wire.Version]
 	Triggers part[[]wire.Trigger]
 	Scan     part[wire.Scan]
-	Logs     part[[]wire.LogLine]
+	Logs     part[logPage]
 	Jobs     part[wire.Invocations]
 	Requests part[wire.Requests]
 	Versions []versionRow
 	Settings []setting.Row
-	// Status, Path and LogFilter are the reader's filters.
-	Status, Path string
-	LogFilter    logFilter
+	// Queues are those that feed the function, and Failed its latest failed executions.
+	Queues part[[]queueRow]
+	Failed part[wire.Executions]
+	// Canary has the two versions of a split, or is empty.
+	Canary []versionRow
+	Pager  pager
 }
 
 // Tabs returns all of them. The first is the default.
@@ -109,12 +112,13 @@ func (*functionData) Tabs() []tab {
 	}
 }
 
-// loadTab starts to fetch what only the chosen tab shows.
-func (d *functionData) loadTab(r *request, f *wire.Function) {
-	d.Tab = r.Form.Get("tab")
+// loadTab starts to fetch what only the chosen tab shows, and returns the command that shows the same.
+func (d *functionData) loadTab(r *request, f *wire.Function) command {
+	d.Tab = r.params.Get("tab")
 	if !slices.ContainsFunc(d.Tabs(), func(t tab) bool { return t.Name == d.Tab }) {
 		d.Tab = d.Tabs()[0].Name
 	}
+	name := f.App + "/" + f.Name
 	switch d.Tab {
 	case "overview":
 		if f.Current != nil && f.Current.Spec.Job {
@@ -122,24 +126,31 @@ func (d *functionData) loadTab(r *request, f *wire.Function) {
 				return value(r.api.Invocations(ctx, wire.InvocationQuery{App: f.App, Function: f.Name, Running: true}))
 			})
 		}
-	case "logs":
-		d.LogFilter = logFilter{Search: r.Form.Get("search"), Level: r.Form.Get("level"), From: r.Form.Get("from"), To: r.Form.Get("to")}
-		var query wire.LogQuery
-		if query, d.Logs.Err = d.LogFilter.query(f.App, f.Name); d.Logs.Err == nil {
-			r.logs(&d.Logs, query)
+		if f.Current != nil && f.Current.Spec.Durable {
+			load(r, &d.Failed, func(ctx context.Context) (wire.Executions, error) {
+				return value(r.api.Executions(ctx, f.App, wire.ExecutionQuery{Function: f.Name, Status: "failed", Limit: overviewRows}))
+			})
 		}
+		return covey("function show", name) + "; " + covey("invocation stats", name).flags("since", d.Traffic.Range)
+	case "logs":
+		var q wire.LogQuery
+		if q, d.Logs.Err = logQuery(r.params, f); d.Logs.Err == nil {
+			r.logs(&d.Logs, q)
+		}
+		return covey("logs", name).flags("request-id", q.RequestID, "contains", q.Text, "level", q.Level, "since", q.Since, "until", q.Until, "tail", q.Tail)
 	case "requests":
-		d.Status = r.Form.Get("status")
-		d.Path = r.Form.Get("path")
-		load(r, &d.Requests, func(ctx context.Context) (wire.Requests, error) {
-			return value(r.api.Requests(ctx, wire.RequestQuery{App: f.App, Function: f.Name, Status: d.Status, Path: cmp.Or(d.Path, "/"), Limit: 50}))
-		})
+		q := wire.RequestQuery{App: f.App, Function: f.Name, Status: r.params.Get("status"), Path: r.params.Get("path"), Marker: r.params.Get("after"), Limit: rowsPerPage}
+		load(r, &d.Requests, func(ctx context.Context) (wire.Requests, error) { return value(r.api.Requests(ctx, q)) })
+		return covey("invocation list", name).flags("status", q.Status, "path", q.Path, "limit", q.Limit)
+	case "triggers":
+		return covey("trigger list").flags("app", f.App, "function", f.Name)
 	case "settings":
 		if f.Current != nil {
 			d.Settings = appconfig.Describe(&f.Current.Spec)
 		}
 		load(r, &d.Scan, func(ctx context.Context) (wire.Scan, error) { return value(r.api.Scan(ctx, f.App, f.Name, f.Live)) })
 	}
+	return covey("function show", name)
 }
 
 func function(r *request) (*page, error) {
@@ -153,12 +164,17 @@ func function(r *request) (*page, error) {
 	d.Traffic.load(r, app, name)
 	load(r, &d.All, func(ctx context.Context) ([]wire.Version, error) { return r.api.Versions(ctx, app, name) })
 	load(r, &d.Triggers, func(ctx context.Context) ([]wire.Trigger, error) { return r.api.Triggers(ctx, app, name) })
-	d.loadTab(r, f)
+	load(r, &d.Queues, func(ctx context.Context) ([]queueRow, error) {
+		all, err := r.queues(ctx, []string{app})
+		return slices.DeleteFunc(all, func(q queueRow) bool { return q.Function != f.Name }), err
+	})
+	shows := d.loadTab(r, f)
 	r.loading.Wait()
 
 	rows := d.Traffic.rank([]wire.Function{*f})
 	r.addAddresses(rows, d.Triggers.V)
 	d.Function = rows[0]
+	live := liveAlias(*f)
 	slices.SortFunc(d.All.V, func(a, b wire.Version) int { return cmp.Compare(b.Number, a.Number) })
 	for _, v := range d.All.V {
 		row := versionRow{Version: v}
@@ -167,23 +183,39 @@ func function(r *request) (*page, error) {
 				row.Traffic = t
 			}
 		}
-		for _, a := range f.Aliases {
-			if a.Name == "live" {
-				row.Share = 100 * map[uint64]float64{a.Other: a.OtherWeight, a.Version: 1 - a.OtherWeight}[v.Number]
-			}
-		}
+		row.Share = 100 * map[uint64]float64{live.Other: live.OtherWeight, live.Version: 1 - live.OtherWeight}[v.Number]
 		d.Traffic.mark(v.Created, fmt.Sprint("version ", v.Number))
-		if len(d.Versions) < 10 || len(v.Aliases) > 0 {
-			d.Versions = append(d.Versions, row)
+		d.Versions = append(d.Versions, row)
+		if live.Other != 0 && (v.Number == live.Other || v.Number == live.Version) {
+			d.Canary = append(d.Canary, row)
 		}
 	}
-	p := &page{template: "function", Section: "Functions", Command: "covey function show " + d.Function.String(), Data: &d}
-	p.Title = fmt.Sprintf("%s runs version %d.", d.Function, f.Live)
-	if d.Function.Failing != 0 {
-		p.Title = fmt.Sprintf("Version %d of %s is failing.", d.Function.Failing, d.Function)
-		p.Tone = "bad"
+	if d.Tab == "requests" {
+		d.Pager = r.params.pagesUpTo(d.Requests.V.Next)
+	} else {
+		d.Versions, d.Pager = pageOf(r.params, d.Versions)
 	}
+	p := &page{template: "function", Section: "Functions", Command: shows, Data: &d}
+	p.Title, p.Tone = d.headline(live)
 	return p, nil
+}
+
+// headline says the most urgent thing about the function.
+func (d *functionData) headline(live wire.Alias) (title, tone string) {
+	f := d.Function
+	switch {
+	case f.Failing != 0:
+		return fmt.Sprintf("Version %d of %s is failing.", f.Failing, f), "bad"
+	case len(d.Queues.V) > 0 && d.Queues.V[0].Dead > 0 && d.Queues.V[0].Kind == "run":
+		return d.Queues.V[0].failures(), "warn"
+	case live.Other == 0:
+		return fmt.Sprintf("%s runs version %d.", f, f.Live), ""
+	}
+	title = fmt.Sprintf("%s runs version %d, and sends %s of its calls to version %d.", f, f.Live, share(live.OtherWeight), live.Other)
+	if slices.ContainsFunc(d.Canary, func(v versionRow) bool { return v.Number == live.Other && v.Traffic.Errors > 0 }) {
+		tone = "warn"
+	}
+	return title, tone
 }
 
 // address is where a route serves a function. Link is empty unless a browser can open it as it is.
@@ -196,9 +228,9 @@ func (r *request) addAddresses(functions []*functionRow, triggers []wire.Trigger
 		name, _, _ := strings.Cut(t.App+"/"+t.Function, ":")
 		byFunction[name] = append(byFunction[name], t)
 	}
-	host := net.JoinHostPort((&url.URL{Host: r.Host}).Hostname(), r.apiPort)
+	host := net.JoinHostPort((&url.URL{Host: r.Host}).Hostname(), r.console.cfg.APIPort)
 	if sender.Of(r.Request).Proxied() { // a proxy serves routes on the default port, not on the node's
-		host = strings.TrimSuffix(host, ":"+r.apiPort)
+		host = strings.TrimSuffix(host, ":"+r.console.cfg.APIPort)
 	}
 	for _, f := range functions {
 		f.Addresses = addresses(host, byFunction[f.String()])
@@ -229,18 +261,35 @@ func addresses(host string, triggers []wire.Trigger) (all []address) {
 			all = append(all, a)
 		}
 	}
-	return first(all, overviewRows)
+	return all
 }
 
-func (r *request) logs(into *part[[]wire.LogLine], query wire.LogQuery) {
-	load(r, into, func(ctx context.Context) (lines []wire.LogLine, _ error) {
+// logPage has the latest lines that match a query.
+type logPage struct {
+	Lines []wire.LogLine
+	// Earlier leads to the lines before them, if there are any.
+	Earlier string
+	// OfOneCall means that the lines need no links to their calls.
+	OfOneCall bool
+}
+
+func (r *request) logs(into *part[logPage], query wire.LogQuery) {
+	load(r, into, func(ctx context.Context) (p logPage, _ error) {
+		p.OfOneCall = query.RequestID != ""
+		query.Tail++
 		for line, err := range r.api.Logs(ctx, query) {
 			if err != nil {
-				return lines, err
+				return p, err
 			}
-			lines = append(lines, line)
+			p.Lines = append(p.Lines, line)
 		}
-		return lines, nil
+		if len(p.Lines) == query.Tail {
+			oldest := p.Lines[0]
+			p.Lines = p.Lines[1:]
+			p.Earlier = to(link("functions", oldest.App, oldest.Function), "tab", "logs", "request", query.RequestID, "search", query.Text, "level", query.Level,
+				"from", r.params.Get("from"), "to", r.params.Get("to"), "before", stamp(oldest.Time))
+		}
+		return p, nil
 	})
 }
 
@@ -254,9 +303,15 @@ func testCall(r *request) (*page, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	return &page{template: "reply", Section: "Functions", Title: fmt.Sprintf("%s/%s responded.", call.App, call.Function), Data: map[string]any{
-		"Call": call, "Reply": reply, "Body": fmt.Sprintf("%.65536s", reply.Body), "Size": int64(len(reply.Body)),
-	}}, nil
+	p := &page{template: "reply", Section: "Functions", Data: map[string]any{"Call": call, "Reply": reply, "Body": contentOf(reply.Body, 0, "")}}
+	p.Title = fmt.Sprintf("%s/%s responded with status %d.", call.App, call.Function, reply.Status)
+	p.Command = covey("invoke", call.App+"/"+call.Function).flags("data", string(call.Body))
+	if reply.Status >= http.StatusInternalServerError {
+		p.Tone = "bad"
+	} else if reply.Status >= http.StatusBadRequest {
+		p.Tone = "warn"
+	}
+	return p, nil
 }
 
 // span is a bar of the waterfall. X and Width are percentages of the call's duration.
@@ -266,14 +321,20 @@ type span struct {
 }
 
 func invocation(r *request) (*page, error) {
-	record, err := r.api.ExplainIn(r.Context(), r.Form.Get("app"), r.PathValue("id"))
-	if err != nil {
+	app, id := r.params.Get("app"), r.PathValue("id")
+	record, err := r.api.ExplainIn(r.Context(), app, id)
+	if function := r.params.Get("function"); function != "" && errors.Is(err, client.ErrNotFound) { // a log line outlasts the record of its call
+		if _, err := r.findCall(r.Context(), app, id); err == nil {
+			return &page{location: to(link("calls", app), "id", id)}, nil
+		}
+		return &page{location: to(link("functions", app, function), "tab", "logs", "request", id)}, nil
+	} else if err != nil {
 		return nil, err
 	}
 	d := struct {
 		*wire.Record
 		Nodes part[[]wire.NodeStatus]
-		Logs  part[[]wire.LogLine]
+		Logs  part[logPage]
 		Spans []span
 	}{Record: record}
 	load(r, &d.Nodes, r.api.Nodes)
@@ -297,9 +358,7 @@ func invocation(r *request) (*page, error) {
 		}
 	}
 	p := &page{template: "invocation", Section: "Functions", Data: &d}
-	if word().MatchString(record.RequestID) { // the caller chose it
-		p.Command = "covey invocation show " + record.RequestID
-	}
+	p.Command = covey("invocation show").flags("app", record.App).operand(record.RequestID)
 	p.Title = fmt.Sprintf("A call of %s/%s took %s.", record.App, record.Function, duration(record.Took))
 	if record.Error != "" {
 		p.Title = fmt.Sprintf("A call of %s/%s failed after %s.", record.App, record.Function, duration(record.Took))

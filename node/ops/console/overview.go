@@ -23,6 +23,7 @@ func overview(r *request) (*page, error) {
 		Schedules part[[]wire.Trigger]
 		Changes   part[wire.AuditRecords]
 		Functions []*functionRow
+		Maps      []groupRow
 		// Failing is the function that the page offers to roll back, or nil.
 		Failing *functionRow
 	}
@@ -30,7 +31,15 @@ func overview(r *request) (*page, error) {
 	load(r, &d.Status, func(ctx context.Context) (wire.Status, error) { return value(r.api.Status(ctx)) })
 	load(r, &d.Nodes, r.api.Nodes)
 	load(r, &d.All, func(ctx context.Context) ([]wire.Function, error) { return r.api.Functions(ctx, "") })
-	load(r, &d.Queues, r.queues)
+	load(r, &d.Queues, func(ctx context.Context) ([]queueRow, error) {
+		apps, err := r.apps()
+		if err != nil {
+			return nil, err
+		}
+		all, err := r.queues(ctx, apps)
+		d.Maps = r.mapsIn(ctx, all)
+		return all, err
+	})
 	load(r, &d.Schedules, func(ctx context.Context) ([]wire.Trigger, error) { return r.api.Triggers(ctx, "", "") })
 	load(r, &d.Changes, func(ctx context.Context) (wire.AuditRecords, error) {
 		return value(r.api.Audit(ctx, wire.AuditQuery{Outcome: "ok", Limit: 5}))
@@ -41,16 +50,21 @@ func overview(r *request) (*page, error) {
 		d.Status.V.Problems = d.Traffic.Problems.V
 	}
 	d.Functions = d.Traffic.rank(d.All.V)
-	r.addAddresses(d.Functions, d.Schedules.V) // it still has all triggers
+	r.addAddresses(first(d.Functions, overviewRows), d.Schedules.V) // it still has all triggers
 	for _, f := range d.Functions {
-		if at := slices.IndexFunc(f.Aliases, func(a wire.Alias) bool { return a.Name == "live" }); at >= 0 {
-			d.Traffic.mark(f.Aliases[at].Updated, fmt.Sprint(f.Name, ":", f.Live))
-		}
+		d.Traffic.mark(liveAlias(f.Function).Updated, fmt.Sprint(f.Name, ":", f.Live))
 		if d.Failing == nil && headlines(f, d.Status.V.Problems) {
 			d.Failing = f
 		}
 	}
-	d.Queues.V = slices.DeleteFunc(d.Queues.V, func(q queueRow) bool { return q.Dead+q.Ready == 0 })
+	d.Queues.V = slices.DeleteFunc(d.Queues.V, func(q queueRow) bool { return q.Dead+q.Waiting()+q.Delayed+q.Leased == 0 })
+	dead := slices.IndexFunc(d.Queues.V, func(q queueRow) bool { // a running map retries its inputs itself
+		return q.Dead > 0 && !slices.ContainsFunc(d.Maps, func(g groupRow) bool { return g.App == q.App && q.Path() == "async/"+g.Map.Function })
+	})
+	var letters queueRow
+	if dead >= 0 {
+		letters = d.Queues.V[dead]
+	}
 	d.Schedules.V = slices.DeleteFunc(d.Schedules.V, func(t wire.Trigger) bool { return t.Next.IsZero() })
 	slices.SortFunc(d.Schedules.V, func(a, b wire.Trigger) int { return a.Next.Compare(b.Next) })
 	d.Functions = first(d.Functions, overviewRows)
@@ -68,14 +82,16 @@ func overview(r *request) (*page, error) {
 	case cmp.Or(d.All.Err, d.Traffic.Versions.Err, d.Traffic.Problems.Err) != nil || d.Status.Err != nil && !d.Status.Denied():
 		p.Title = "This node cannot tell how the cluster is doing."
 		p.Tone = "warn"
-	case len(d.Queues.V) > 0 && d.Queues.V[0].Dead > 0:
-		p.Title = fmt.Sprintf("%s has %s.", d.Queues.V[0].Name, plural(d.Queues.V[0].Dead, "dead letter"))
+	case letters.Dead > 0:
+		p.Title = letters.failures()
 		p.Tone = "warn"
 	case len(d.All.V) == 0:
 		p.Title = "The cluster is ready for its first function."
 	case len(problems) > 0:
 		p.Title = fmt.Sprintf("The cluster has %s.", plural(len(problems), "warning"))
 		p.Tone = "warn"
+	case len(d.Maps) > 0:
+		p.Title = d.Maps[0].headline()
 	}
 	return p, nil
 }
@@ -83,37 +99,17 @@ func overview(r *request) (*page, error) {
 // headlines reports whether the page's title can be about a function. A critical problem decides it.
 func headlines(f *functionRow, problems []wire.Alert) bool {
 	if len(problems) > 0 && problems[0].Severity == wire.Critical {
-		return problems[0].Version == fmt.Sprint(f, ":", f.Live)
+		return f.Failing != 0 && problems[0].Version == fmt.Sprint(f, ":", f.Failing)
 	}
-	return f.Failing == f.Live
+	return f.Failing != 0
 }
 
 func first[T any](all []T, n int) []T { return all[:min(len(all), n)] }
 
 // sentence adds a full stop. It capitalizes only common words, because names are case-sensitive.
 func sentence(text string) string {
-	if word, _, _ := strings.Cut(text, " "); slices.Contains([]string{"no", "the", "this", "see", "start", "run"}, word) {
+	if word, _, _ := strings.Cut(text, " "); slices.Contains([]string{"no", "nothing", "there", "your", "the", "this", "see", "start", "run"}, word) {
 		text = strings.ToUpper(text[:1]) + text[1:]
 	}
 	return text + "."
-}
-
-// queueRow is a queue of any app.
-type queueRow struct {
-	App string
-	wire.QueueStatus
-}
-
-// queues returns the queues that the token sees, the most troubled first.
-func (r *request) queues(ctx context.Context) (all []queueRow, _ error) {
-	apps, err := r.api.Apps(ctx)
-	for i := 0; i < len(apps) && err == nil; i++ {
-		var backlog wire.Backlog
-		backlog, err = value(r.api.Backlog(ctx, apps[i].Name))
-		for _, q := range backlog.Queues {
-			all = append(all, queueRow{apps[i].Name, q})
-		}
-	}
-	slices.SortStableFunc(all, func(a, b queueRow) int { return cmp.Or(cmp.Compare(b.Dead, a.Dead), cmp.Compare(b.Ready, a.Ready)) })
-	return all, err
 }

@@ -18,8 +18,8 @@ type appReleases struct {
 }
 
 func releases(r *request) (*page, error) {
-	apps, err := r.api.Apps(r.Context())
-	if err != nil {
+	apps, err := r.apps()
+	if err = cmp.Or(err, checkApp(apps, r.params.Get("app"))); err != nil {
 		return nil, err
 	}
 	var d struct {
@@ -27,15 +27,19 @@ func releases(r *request) (*page, error) {
 		Others []string
 	}
 	for _, app := range apps {
-		if only := r.Form.Get("app"); only != "" && only != app.Name || len(d.Shown) == maxReleaseApps {
-			d.Others = append(d.Others, app.Name)
+		if only := r.Form.Get("app"); only != "" && only != app || len(d.Shown) == maxReleaseApps {
+			d.Others = append(d.Others, app)
 			continue
 		}
-		a := &appReleases{App: app.Name}
-		load(r, &a.Releases, func(ctx context.Context) ([]wire.Release, error) { return r.api.Releases(ctx, app.Name) })
+		a := &appReleases{App: app}
+		load(r, &a.Releases, func(ctx context.Context) ([]wire.Release, error) { return r.api.Releases(ctx, app) })
 		d.Shown = append(d.Shown, a)
 	}
 	r.loading.Wait()
 	d.Shown = slices.DeleteFunc(d.Shown, func(a *appReleases) bool { return a.Releases.Err == nil && len(a.Releases.V) == 0 })
-	return &page{template: "releases", Section: "Releases", Command: "covey release list --app " + cmp.Or(r.Form.Get("app"), "APP"), Title: "What was deployed", Data: &d}, nil
+	var shown []string
+	for _, a := range d.Shown {
+		shown = append(shown, a.App)
+	}
+	return &page{template: "releases", Section: "Releases", Command: covey("release list").inEach(shown), Title: "What was deployed", Data: &d}, nil
 }

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"path"
 	"strings"
 	"sync"
 	"time"
@@ -102,14 +103,37 @@ func setCookie(w http.ResponseWriter, r *http.Request, value string, seconds int
 }
 
 // tokenOf returns the token of a request's session, or "". A session ends with its token.
-func (c *Console) tokenOf(r *http.Request) string {
+func (c *Console) tokenOf(r *http.Request) (string, Scopes) {
 	// A page on another port can add a cookie of the same name. Two mean that one is not ours.
 	if cookies := r.CookiesNamed(cookieName(r)); len(cookies) == 1 {
-		if token := c.sessions.token(cookies[0].Value, c.cfg.Now(), false); c.cfg.Check(token) == nil {
-			return token
+		token := c.sessions.token(cookies[0].Value, c.cfg.Now(), false)
+		if scopes, err := c.cfg.Check(token); err == nil {
+			return token, scopes
 		}
 	}
-	return ""
+	return "", Scopes{}
+}
+
+// toSignIn leads to the form, and from there back to the requested page.
+func toSignIn(w http.ResponseWriter, r *http.Request) {
+	form := Prefix + "signin"
+	if r.Method == http.MethodGet && r.URL.Path != Prefix {
+		form = to(form, "next", r.URL.RequestURI())
+	}
+	if refreshes(r) {
+		w.Header().Set("HX-Redirect", form)
+	} else {
+		http.Redirect(w, r, form, http.StatusSeeOther)
+	}
+}
+
+// isPage reports whether a link from a request stays within the console.
+func isPage(link string) bool {
+	u, err := url.Parse(link)
+	if err != nil || !strings.HasPrefix(link, Prefix) || strings.Contains(link, `\`) {
+		return false
+	}
+	return strings.HasPrefix(path.Clean(u.Path)+"/", Prefix)
 }
 
 // signIn shows the form, and accepts a token from it or the code of a link.
@@ -126,10 +150,14 @@ func (c *Console) signIn(w http.ResponseWriter, r *http.Request) {
 	if code != "" && r.Method == http.MethodGet {
 		token = c.links.token(code, c.cfg.Now(), true)
 	}
-	switch err := c.cfg.Check(token); {
+	next := r.URL.Query().Get("next")
+	if !isPage(next) {
+		next = Prefix
+	}
+	switch _, err := c.cfg.Check(token); {
 	case err == nil:
 		setCookie(w, r, c.sessions.issue(token, c.cfg.Now().Add(sessionLifetime)), int(sessionLifetime.Seconds()))
-		http.Redirect(w, r, Prefix, http.StatusSeeOther)
+		http.Redirect(w, r, next, http.StatusSeeOther)
 		return
 	case r.Method == http.MethodPost:
 		p.status = http.StatusUnauthorized

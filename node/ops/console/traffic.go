@@ -22,6 +22,9 @@ type traffic struct {
 	// Problems are those that make calls fail now, whatever the range.
 	Problems part[[]wire.Alert]
 
+	// Params is the page's query, for the links to other ranges.
+	Params params
+
 	query wire.HistoryQuery
 	now   time.Time
 	marks [][2]any // Unix time and label
@@ -30,17 +33,21 @@ type traffic struct {
 // ranges holds the periods that charts offer, and their steps.
 var ranges = map[string][2]time.Duration{"1h": {time.Hour, time.Minute}, "6h": {6 * time.Hour, 5 * time.Minute}, "24h": {24 * time.Hour, 15 * time.Minute}}
 
-func (t *traffic) load(r *request, app, function string) {
-	t.Range = r.Form.Get("range")
+// choose sets the period that the request names.
+func (t *traffic) choose(r *request) {
+	t.Params, t.now = r.params, r.now
+	t.Range = r.params.Get("range")
 	if ranges[t.Range][0] == 0 {
 		t.Range = "1h"
 	}
 	period := ranges[t.Range]
-	all := wire.HistoryQuery{App: app, Function: function, Since: r.now.Add(-period[0]).Truncate(period[1])}
-	t.query = all
-	t.now = r.now
-	t.query.Step = period[1]
-	t.query.Total = true
+	t.query = wire.HistoryQuery{Since: r.now.Add(-period[0]).Truncate(period[1]), Step: period[1], Total: true}
+}
+
+func (t *traffic) load(r *request, app, function string) {
+	t.choose(r)
+	t.query.App, t.query.Function = app, function
+	all := wire.HistoryQuery{App: app, Function: function, Since: t.query.Since}
 	load(r, &t.Versions, func(ctx context.Context) (wire.History, error) { return value(r.api.History(ctx, all)) })
 	load(r, &t.Steps, func(ctx context.Context) (wire.History, error) { return value(r.api.History(ctx, t.query)) })
 	load(r, &t.Problems, func(ctx context.Context) ([]wire.Alert, error) { return r.api.CallProblems(ctx, app) })
@@ -67,8 +74,7 @@ func (t *traffic) Failures() []wire.CallGroup { return t.groups(true) }
 func (t *traffic) Slow() []wire.CallGroup     { return t.groups(false) }
 
 func (t *traffic) groups(failed bool) []wire.CallGroup {
-	all := slices.DeleteFunc(slices.Clone(t.Versions.V.Groups), func(g wire.CallGroup) bool { return g.Failed != failed })
-	return all[:min(len(all), 8)]
+	return slices.DeleteFunc(slices.Clone(t.Versions.V.Groups), func(g wire.CallGroup) bool { return g.Failed != failed })
 }
 
 // chart is drawn by console.js.

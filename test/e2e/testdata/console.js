@@ -2,12 +2,13 @@
 const assert = require('node:assert/strict');
 const { execFile } = require('node:child_process');
 const { promisify } = require('node:util');
-const axe = require('axe-core');
 const { chromium } = require('playwright-core');
+const looks = require('./consolelooks.js');
 
 const [executablePath, binary, dataDir, badVersion, token, addresses, victims, screenshots] = process.argv.slice(2);
 const covey = async (...args) => (await promisify(execFile)(binary, [...args, '--data-dir', dataDir])).stdout.trim();
 const markup = '<img src=x onerror="window.injected=1">';
+const inspect = (page, name) => looks.inspect(page, name, screenshots);
 const sent = { calls: 0, errors: 0 };
 
 // load calls the function through every node at once.
@@ -22,41 +23,6 @@ async function load(rounds, body = {}) {
 			sent.errors += response.ok ? 0 : 1;
 		}
 	}));
-}
-
-// brokenWords runs in the page, and returns the plain words that a line break has split.
-function brokenWords() {
-	const broken = [];
-	const texts = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
-	while (texts.nextNode()) {
-		for (const word of texts.currentNode.data.matchAll(/(?<!\S)[a-z]{2,15}(?!\S)/gi)) {
-			const range = new Range();
-			range.setStart(texts.currentNode, word.index);
-			range.setEnd(texts.currentNode, word.index + word[0].length);
-			const visible = !texts.currentNode.parentElement.closest('.unseen');
-			if (visible && new Set([...range.getClientRects()].map((box) => box.top)).size > 1) broken.push(word[0]);
-		}
-	}
-	return broken;
-}
-
-// inspect runs axe-core on the current page. CI checks two of the four looks, to save time.
-async function inspect(page, name) {
-	const looks = [['light', 1440], ['dark', 390]].concat(screenshots ? [['dark', 1440], ['light', 390]] : []);
-	await page.evaluate(axe.source);
-	await page.evaluate(() => document.addEventListener('htmx:confirm', window.hold = (e) => e.preventDefault()));
-	await page.waitForFunction(() => !document.querySelector('.htmx-request'));
-	for (const [colorScheme, width] of looks) {
-		await page.emulateMedia({ colorScheme });
-		await page.setViewportSize({ width, height: 900 });
-		const { violations } = await page.evaluate(() => axe.run());
-		assert.deepEqual(violations.map((v) => `${v.id}: ${v.nodes[0].html}`), [], `${name}, ${colorScheme}, ${width}`);
-		if (width > 1000) assert.deepEqual(await page.evaluate(brokenWords), [], `${name}, ${width}`);
-		if (screenshots) await page.screenshot({ path: `${screenshots}/${name}-${colorScheme}-${width}.png`, fullPage: true });
-	}
-	assert.equal(await page.evaluate(() => window.injected ?? document.querySelector('img')), null);
-	await page.evaluate(() => document.removeEventListener('htmx:confirm', window.hold));
-	await page.setViewportSize({ width: 1440, height: 900 });
 }
 
 async function operate(page) {
@@ -141,7 +107,7 @@ async function operate(page) {
 	}
 
 	await open('');
-	await click('link', 'Roll back shop/invoice');
+	await click('link', 'Roll back to version 1');
 	await see('pre', 'covey rollback shop/invoice');
 	await inspect(page, 'confirm');
 	await click('button', 'Roll back');
@@ -151,8 +117,10 @@ async function operate(page) {
 	await see('pre', 'billed');
 	await inspect(page, 'reply');
 	await open('queues');
-	await click('link', 'Redrive');
-	await click('button', 'Redrive');
+	await click('link', 'Retry');
+	await click('button', 'Retry');
+	await see('#done', 'Retried 3 messages');
+	await open('queues');
 	await see('h1', '0 messages waiting, and 0 dead letters');
 	// The cluster decides how often a message is delivered, so from here on only errors are compared.
 	await open('');
@@ -170,6 +138,12 @@ async function operate(page) {
 		const killed = Date.now();
 		process.kill(Number(victims.split(',')[i]), 'SIGKILL');
 		await see('main', says);
+		if (i === 0) {
+			for (const path of ['functions/shop/invoice?tab=versions', 'nodes', '']) {
+				await open(path);
+				await see('.notice', /figures lack .*node-3/);
+			}
+		}
 		if (screenshots) console.log(`"${says}" after ${Date.now() - killed} ms`);
 	}
 	await inspect(page, 'no-quorum');

@@ -9,7 +9,18 @@ function showTimes() {
 	for (const element of document.querySelectorAll('time')) {
 		const at = new Date(element.dateTime);
 		const today = at.toDateString() === new Date().toDateString();
-		element.textContent = at.toLocaleString([], today ? { ...clock, second: '2-digit' } : { ...clock, month: 'short', day: 'numeric' });
+		element.textContent = at.toLocaleString([], today ? { ...clock, second: '2-digit' } : { ...clock, year: 'numeric', month: 'short', day: 'numeric' });
+	}
+}
+
+// On a narrow screen, the style sheet shows each row of these tables as a card.
+function labelCells() {
+	for (const table of document.querySelectorAll('table:not(.map, .waterfall, .cards)')) {
+		const labels = [...table.tHead.rows[0].cells].map((cell) => cell.querySelector('.unseen') ? '' : cell.textContent);
+		for (const cell of table.querySelectorAll('tbody > tr > *')) {
+			if (labels[cell.cellIndex]) cell.dataset.label = labels[cell.cellIndex];
+		}
+		table.classList.add('cards');
 	}
 }
 
@@ -20,6 +31,7 @@ function drawChart(element) {
 	const amount = {
 		latency: (n) => n < 1000 ? `${short(n)} ms` : `${short(n / 1000)} s`,
 		memory: (n) => n < 1000 ? `${short(n)} MiB` : `${short(n / 1024)} GiB`,
+		age: (n) => n < 120 ? `${short(n)} s` : n < 7200 ? `${short(n / 60)} min` : `${short(n / 3600)} h`,
 		cpu: (n) => `${n}%`,
 	}[kind] ?? short;
 	const top = (max) => kind === 'cpu' ? 100 : Math.max(max * 1.1, kind === 'latency' ? 1 : 4);
@@ -65,20 +77,53 @@ function drawChart(element) {
 
 function enhance() {
 	showTimes();
+	labelCells();
 	plots.forEach((plot) => plot.destroy());
 	plots = [...document.querySelectorAll('[data-chart]')].map(drawChart);
 }
 
-// A refresh would take the focus, a click, the selection or the chart away from the reader.
-const reading = () => document.querySelector('#live :focus-visible, #live :active, [data-chart]:hover, .logs:hover') || !getSelection().isCollapsed;
+// A refresh would disturb typing, a click, the selection or a chart's tooltip. The page says when it holds back.
+function holdsBack() {
+	const reading = document.querySelector('#live :is(input, select):focus, [data-chart]:hover, .logs:hover') || !getSelection().isCollapsed;
+	document.getElementById('held').hidden = !reading;
+	return reading || document.querySelector('#live :active');
+}
+
+// identify tells the elements that take the focus apart across a refresh. Counts in a link's text, and the time in its target, may change.
+const identify = (element) => `${element.tagName} ${element.getAttribute('href')?.replace(/drawn=[^&]*/, '')}`;
+const focusable = () => [...document.querySelectorAll('#live :is(a, button, [tabindex])')];
+const scrollable = () => [...document.querySelectorAll('#live :is(pre, .logs, .scroll)')];
+
+// remember returns a function that brings the reader back to their place after a refresh.
+function remember() {
+	const focused = document.activeElement;
+	const alike = () => focusable().filter((element) => identify(element) === identify(focused));
+	const among = alike().indexOf(focused);
+	const overall = focusable().indexOf(focused);
+	const offsets = scrollable().map((element) => [element.scrollLeft, element.scrollTop]);
+	return () => {
+		scrollable().forEach((element, i) => element.scrollTo(...offsets[i] ?? [0, 0]));
+		if (overall >= 0) (alike()[among] ?? focusable()[overall] ?? focusable().at(-1))?.focus({ preventScroll: true });
+	};
+}
+
+let restore = () => {};
 document.addEventListener('htmx:confirm', (event) => {
-	if (document.hidden || reading()) event.preventDefault();
+	if (document.hidden || holdsBack()) event.preventDefault();
 });
-document.addEventListener('htmx:afterSwap', enhance);
+document.addEventListener('htmx:afterSwap', () => {
+	enhance();
+	restore();
+});
 document.addEventListener('htmx:beforeSwap', ({ detail }) => {
-	if (reading()) detail.shouldSwap = false; // the request was already under way
+	if ([403, 404].includes(detail.xhr.status)) { // what the page showed is gone, and the response says so
+		location.reload();
+		return;
+	}
+	if (holdsBack()) detail.shouldSwap = false; // the request was already under way
 	else if (!detail.isError) document.querySelector('#stale time').dateTime = new Date().toISOString();
 	document.getElementById('stale').hidden = !detail.isError;
+	restore = remember();
 });
 for (const failure of ['htmx:sendError', 'htmx:timeout']) {
 	document.addEventListener(failure, () => { document.getElementById('stale').hidden = false; });

@@ -1,0 +1,262 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// stages lists the statuses of a survey in the order of a call's life. A queue's messages have only the first five.
+var stages = []string{"ready", "delayed", "running", "retrying", "failed", "succeeded", "cancelled"}
+
+// stageLabel returns what the pages call a status.
+func stageLabel(status string) string { return strings.Replace(status, "ready", "waiting", 1) }
+
+// work is a survey of an app's calls or of one queue, as a page lists it.
+type work struct {
+	App    string
+	Query  wire.SurveyQuery
+	Params params
+	Survey part[wire.Survey]
+	Pager  pager
+	// Retried means that a running map retries these calls itself.
+	Retried bool
+	// drawn and back are parameters of the actions.
+	drawn, back string
+	scopes      Scopes
+}
+
+// selectorOf reads the filters of a page or an action.
+func selectorOf(p params) (wire.Selector, error) {
+	since, badSince := p.time("since")
+	until, badUntil := p.time("until")
+	return wire.Selector{
+		Function: p.Get("function"), Group: p.Get("group"), Status: p.Get("status"), ErrorType: p.Get("error_type"), Cause: p.Get("cause"), Since: since, Until: until,
+	}, cmp.Or(badSince, badUntil)
+}
+
+// selecting adds a selector's flags to a command.
+func (c command) selecting(app string, s wire.Selector) command {
+	return c.flags("app", app, "function", s.Function, "group", s.Group, "status", s.Status, "error-type", s.ErrorType, "cause", s.Cause, "since", s.Since, "until", s.Until)
+}
+
+// loadWork starts the survey for a page. If the request names no status, it returns a redirect to the most urgent one instead.
+func (r *request) loadWork(w *work, app, queue string) (redirect *page, _ error) {
+	sel, err := selectorOf(r.params)
+	if err != nil {
+		return nil, err
+	}
+	if sel.Status == wire.InvocationWaiting { // as the pages call it
+		sel.Status = "ready"
+	}
+	*w = work{App: app, Params: r.params, scopes: r.scopes, drawn: stamp(r.now.Truncate(time.Millisecond).Add(time.Millisecond)), back: r.URL.EscapedPath() + r.params.With()}
+	w.Query = wire.SurveyQuery{Selector: sel, Queue: queue}
+	fetch := func(ctx context.Context) (wire.Survey, error) { return value(r.api.Survey(ctx, app, w.Query)) }
+	if sel.Status != "" {
+		w.Query.After, w.Query.Before, w.Query.Limit = r.params.Get("after"), r.params.Get("before"), rowsPerPage
+		load(r, &w.Survey, fetch)
+		return nil, nil
+	}
+	load(r, &w.Survey, fetch) // after an error, the next page shows it
+	r.loading.Wait()
+	urgent := []string{"failed", "retrying", "ready", "running", "delayed", "succeeded", "ready"}
+	for len(urgent) > 1 && w.Survey.V.Counts[urgent[0]] == 0 {
+		urgent = urgent[1:]
+	}
+	return &page{location: r.URL.EscapedPath() + r.params.With("status", urgent[0], "done", r.params.Get("done"))}, nil
+}
+
+// finish completes a loaded survey. It returns an error that concerns the request, and not the cluster's state.
+func (w *work) finish() error {
+	w.Pager = w.Params.pagesAround(w.Survey.V.Previous, w.Survey.V.Next)
+	if err := w.Survey.Err; err != nil && statusOf(err) < 500 {
+		return err
+	}
+	return nil
+}
+
+// Stages returns the tabs.
+func (w *work) Stages() []string {
+	if w.Query.Queue != "" {
+		return stages[:5]
+	}
+	return stages
+}
+
+// Status returns the listed status.
+func (w *work) Status() string { return w.Query.Selector.Status }
+
+// Noun returns what the page lists.
+func (w *work) Noun() string {
+	if w.Query.Queue != "" {
+		return "message"
+	}
+	return "call"
+}
+
+// button leads to an action's dialog.
+type button struct{ Label, Link string }
+
+// ofCalls reports whether the page lists calls, which have other actions than messages.
+func (w *work) ofCalls() bool {
+	return w.Query.Queue == "" || strings.HasPrefix(w.Query.Queue, "async/")
+}
+
+// offer returns the button for an action on what the page selects, with changed parameters, if the token may use it.
+func (w *work) offer(label, name string, changes ...string) []button {
+	path := w.scopes.actionLink(name)
+	if path == "" {
+		return nil
+	}
+	if function, ok := strings.CutPrefix(w.Query.Queue, "async/"); ok {
+		changes = append(changes, "function", function)
+	}
+	values := w.Params.with(slices.Concat([]string{"app", w.App, "queue", w.Query.Queue, "drawn", w.drawn, "back", w.back}, changes)...)
+	return []button{{label, path + "?" + values.Encode()}}
+}
+
+// buttons returns the actions on calls or messages with the listed status. letters says whether failed ones can be retried.
+func (w *work) buttons(suffix string, letters bool, changes ...string) (all []button) {
+	switch status := w.Status(); {
+	case status == "succeeded", status == "cancelled", status == "failed" && !letters:
+		return nil
+	case status == "failed" && w.ofCalls():
+		all = w.offer("Retry"+suffix, "retry", changes...)
+	case status == "failed":
+		all = w.offer("Retry"+suffix, "redrive", changes...)
+	case w.ofCalls():
+		return w.offer("Cancel"+suffix, "cancel", changes...)
+	case status == "running", strings.HasPrefix(w.Query.Queue, "run/"): // executions need their messages
+		return nil
+	default:
+		return w.offer("Delete"+suffix, "delete", changes...)
+	}
+	if s := w.Query.Selector; s.ErrorType == "" && s.Since.IsZero() && s.Until.IsZero() { // a purge has no such filters
+		all = append(all, w.offer("Discard"+suffix, "discard", changes...)...)
+	}
+	return all
+}
+
+// Buttons returns the actions on all that the page selects.
+func (w *work) Buttons() []button {
+	if w.Survey.V.Counts[w.Status()] == 0 {
+		return nil
+	}
+	all := w.buttons(" all", w.Survey.V.DeadLetters > 0)
+	if w.Status() == "retrying" && w.Query.Queue != "" {
+		all = append(w.offer("Retry the queue now", "hasten"), all...)
+	}
+	return all
+}
+
+// CauseButtons returns the actions on one cause.
+func (w *work) CauseButtons(c wire.Cause) []button {
+	if c.Cause == "" { // it would select all
+		return nil
+	}
+	return w.buttons("", c.DeadLetters > 0, "cause", c.Cause)
+}
+
+// ItemButtons returns the actions on one call or message.
+func (w *work) ItemButtons(item wire.SurveyItem) []button {
+	return w.buttons("", item.Queue != "", "id", item.ID, "queue", item.Queue, "seq", fmt.Sprint(item.Seq))
+}
+
+// Link leads to the page of a call or a message.
+func (w *work) Link(item wire.SurveyItem) string {
+	if kind, name, _ := strings.Cut(w.Query.Queue, "/"); !w.ofCalls() {
+		return link("queues", w.App, kind, name, fmt.Sprint(item.Seq))
+	}
+	return to(link("calls", w.App), "id", item.ID)
+}
+
+// headline sums up the counts.
+func (w *work) headline() (title, tone string) {
+	n := w.Survey.V.Counts
+	switch {
+	case w.Survey.Err != nil:
+		return "The " + w.Noun() + "s cannot be counted.", "bad"
+	case w.Survey.V.Counting:
+		return "Counting the " + w.Noun() + "s…", ""
+	case n["failed"]+n["retrying"] > 0:
+		tone = "warn"
+	}
+	var parts []string
+	for _, status := range stages[:5] {
+		if n[status] > 0 {
+			parts = append(parts, number(n[status])+" "+stageLabel(status))
+		}
+	}
+	if len(parts) == 0 {
+		return "No " + w.Noun() + " is waiting, running or failed.", ""
+	}
+	return strings.Join(parts, ", ") + ".", tone
+}
+
+// chooseApp returns the apps that the token sees. Unless the request names one, it also returns a redirect to the busiest.
+func (r *request) chooseApp() (apps []string, redirect *page, _ error) {
+	apps, err := r.apps()
+	if err != nil || r.params.Get("app") != "" {
+		return apps, nil, cmp.Or(err, checkApp(apps, r.params.Get("app")))
+	}
+	if len(apps) == 0 {
+		return nil, &page{template: "empty", Section: "Calls", Title: "There is no function yet."}, nil
+	}
+	var queues part[[]queueRow]
+	if len(apps) > 1 {
+		load(r, &queues, func(ctx context.Context) ([]queueRow, error) { return r.queues(ctx, apps) })
+		r.loading.Wait()
+	}
+	app := apps[0]
+	if at := slices.IndexFunc(queues.V, func(q queueRow) bool { return q.Kind == "async" }); at >= 0 {
+		app = queues.V[at].App
+	}
+	return nil, &page{location: r.URL.EscapedPath() + r.params.With("app", app)}, nil
+}
+
+func calls(r *request) (*page, error) {
+	var d struct {
+		Work   work
+		Apps   []string
+		Groups part[[]groupRow]
+		// Held has the queues of calls that something holds back.
+		Held part[[]queueRow]
+	}
+	apps, redirect, err := r.chooseApp()
+	app := r.params.Get("app")
+	if id := strings.TrimSpace(r.params.Get("call")); id != "" && app != "" && err == nil {
+		return &page{location: to(link("calls", app), "id", id)}, nil
+	}
+	if redirect == nil && err == nil {
+		redirect, err = r.loadWork(&d.Work, app, "")
+	}
+	if redirect != nil || err != nil {
+		return redirect, err
+	}
+	d.Apps = apps
+	sel := d.Work.Query.Selector
+	load(r, &d.Groups, func(ctx context.Context) ([]groupRow, error) {
+		if sel.Group == "" {
+			return r.runningMaps(ctx, app)
+		}
+		rows, _, err := r.groups(ctx, app, wire.GroupQuery{Name: sel.Group})
+		return rows, err
+	})
+	load(r, &d.Held, func(ctx context.Context) ([]queueRow, error) { return r.queues(ctx, []string{app}) })
+	r.loading.Wait()
+	d.Held.V = first(slices.DeleteFunc(d.Held.V, func(q queueRow) bool {
+		return q.Kind != "async" || q.Ready == 0 || q.Remedy() == "" || sel.Function != "" && q.Name != sel.Function
+	}), 3)
+	d.Work.Retried = sel.Group != "" && len(d.Groups.V) == 1 && d.Groups.V[0].Map.Alive(r.now)
+	p := &page{template: "calls", Section: "Calls", Command: covey("invocation list --async").selecting(app, sel), Data: &d}
+	p.Title, p.Tone = d.Work.headline()
+	if sel.Group != "" && len(d.Groups.V) == 1 && d.Groups.V[0].Map != nil {
+		p.Title = d.Groups.V[0].headline()
+	}
+	return p, d.Work.finish()
+}
