@@ -91,6 +91,7 @@ nav:
       - Run the cluster:
           - troubleshooting.md
           - Monitoring: guides/monitoring.md
+          - The console: guides/console.md
           - Behind a proxy: guides/proxies.md
           - Storage in S3: guides/s3-storage.md
       - Move from another platform:

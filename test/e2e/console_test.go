@@ -190,7 +190,7 @@ func playScenes(t *testing.T, scheme, scenes string) {
 
 // It is short enough for every commit.
 func TestIntegrationConsoleRetriesCallsAndRunsNoObject(t *testing.T) {
-	testenv.Integration(t)
+	testenv.Slow(t)
 	t.Parallel()
 	playScenes(t, "", "failures objects")
 }

@@ -19,8 +19,16 @@ import (
 	"github.com/covey-dev/covey/test/testenv"
 )
 
-// fill grows a cluster to the given numbers of functions, waiting calls and dead letters. have holds the present ones.
-func (c *cluster) fill(have *[3]int, want [3]int) {
+// newBusyConsole returns the console of a new node with the given numbers of functions, waiting calls and dead letters.
+func newBusyConsole(b *testing.B, functions, waiting, dead int) *visitor {
+	c := newCluster(b, 1)
+	for function, trigger := range map[string]wire.TriggerSpec{"waits": {Paused: true}, "fails": {Attempts: 1, MaxConcurrency: 64, Adaptive: new(false)}} {
+		c.deploy(function, wire.FunctionSpec{})
+		trigger.Function, trigger.Async = function, true
+		if _, err := c.client().CreateTrigger(b.Context(), "default", function, trigger); err != nil {
+			b.Fatal(err)
+		}
+	}
 	cl, ctx := c.client(), c.t.Context()
 	model, err := cl.Function(ctx, "default", "waits")
 	if err != nil {
@@ -28,17 +36,17 @@ func (c *cluster) fill(have *[3]int, want [3]int) {
 	}
 	var work errgroup.Group
 	work.SetLimit(8)
-	for i := have[0]; i < want[0]; i++ {
+	for i := 2; i < functions; i++ {
 		work.Go(func() error {
 			_, err := cl.Deploy(ctx, "default", fmt.Sprint("idle-", i), wire.DeployRequest{FunctionSpec: wire.FunctionSpec{Artifacts: model.Current.Spec.Artifacts}, NoCheck: true})
 			return err
 		})
 	}
-	for kind, function := range map[int]string{1: "waits", 2: "fails"} {
-		for from := have[kind]; from < want[kind]; from += 250 {
+	for function, count := range map[string]int{"waits": waiting, "fails": dead} {
+		for from := 0; from < count; from += 250 {
 			work.Go(func() error {
 				in := wire.Submissions{Key: fmt.Sprint(function, from)}
-				for i := from; i < min(from+250, want[kind]); i++ {
+				for i := from; i < min(from+250, count); i++ {
 					in.Calls = append(in.Calls, wire.Submission{
 						ID: fmt.Sprintf("%s-%07d", function, i), Body: []byte("no order"), CallOptions: wire.CallOptions{Group: fmt.Sprint("customer-", i%5)},
 					})
@@ -51,67 +59,51 @@ func (c *cluster) fill(have *[3]int, want [3]int) {
 	if err := work.Wait(); err != nil {
 		c.t.Fatal(err)
 	}
-	*have = want
 	testenv.Within(c.t, 30*time.Minute, "the calls have failed", func() error {
 		backlog, err := cl.Backlog(ctx, "default")
-		if err == nil && !slices.ContainsFunc(backlog.Queues, func(q wire.QueueStatus) bool { return q.Dead == uint64(want[2]) }) {
+		if err == nil && !slices.ContainsFunc(backlog.Queues, func(q wire.QueueStatus) bool { return q.Dead == uint64(dead) }) {
 			return fmt.Errorf("the queues are %+v", backlog.Queues)
 		}
 		return err
 	})
+	admin, _ := c.visit(b, c.token)
+	return admin
 }
 
-// timePage returns the time until a page is first complete, and the shortest of the loads after that.
-func (v *visitor) timePage(path string) (first, best time.Duration) {
+// timePage returns the time until a page is complete.
+func (v *visitor) timePage(path string) time.Duration {
 	start := time.Now()
-	testenv.Within(v.t, 10*time.Minute, path+" is complete", func() error {
+	await(v.t, 10*time.Minute, path+" is complete", func() error {
 		if body := v.expect("GET", path, "", 200, ""); strings.Contains(body, "Counting") || strings.Contains(body, "This part is missing") {
 			return fmt.Errorf("it shows %s", body)
 		}
 		return nil
 	})
-	first = time.Since(start)
-	best = first
-	for range 30 {
-		start = time.Now()
-		v.expect("GET", path, "", 200, "")
-		best = min(best, time.Since(start))
-	}
-	return first, best
+	return time.Since(start)
 }
 
 // BenchmarkConsolePages prints each page's time with a handful of functions and calls, and with very many. Run it with -benchtime 1x.
+// The two nodes take turns, so that other work on the machine affects both alike, and the best of 30 loads counts.
 func BenchmarkConsolePages(b *testing.B) {
-	c := newCluster(b, 1)
-	for function, trigger := range map[string]wire.TriggerSpec{"waits": {Paused: true}, "fails": {Attempts: 1, MaxConcurrency: 64, Adaptive: new(false)}} {
-		c.deploy(function, wire.FunctionSpec{})
-		trigger.Function, trigger.Async = function, true
-		if _, err := c.client().CreateTrigger(b.Context(), "default", function, trigger); err != nil {
-			b.Fatal(err)
-		}
-	}
-	admin, _ := c.visit(b, c.token)
+	small, large := newBusyConsole(b, 5, 5, 5), newBusyConsole(b, 300, 1_000_000, 100_000)
 	pages := []string{
 		"", "functions", "functions/default/fails", "calls?app=default&status=ready", "calls?app=default&status=failed", "calls?app=default&status=succeeded",
 		"calls?app=default&status=ready&group=customer-1", "calls?app=default&status=failed&since=2020-01-01T00:00", "calls/default?id=waits-0000003", "groups?app=default",
 		"queues", "queues/default/async/waits?status=ready", "queues/default/async/fails?status=failed", "actions/retry?app=default",
 		"releases", "tables", "buckets", "domains", "secrets", "nodes", "activity", "usage",
 	}
-	have := [3]int{2, 0, 0}
-	c.fill(&have, [3]int{5, 5, 5})
-	few := map[string]time.Duration{}
-	for _, path := range pages {
-		_, few[path] = admin.timePage(path)
-	}
-	c.fill(&have, [3]int{300, 1_000_000, 100_000})
 	table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "page\thandful\tmany\tratio\tfirst of many")
 	worst := 0.0
 	for _, path := range pages {
-		first, many := admin.timePage(path)
-		ratio := many.Seconds() / few[path].Seconds()
+		few, first := small.timePage(path), large.timePage(path)
+		many := first
+		for range 30 {
+			few, many = min(few, small.timePage(path)), min(many, large.timePage(path))
+		}
+		ratio := many.Seconds() / few.Seconds()
 		worst = max(worst, ratio)
-		fmt.Fprintf(table, "/%s\t%v\t%v\t%.1f\t%v\n", path, few[path].Round(10*time.Microsecond), many.Round(10*time.Microsecond), ratio, first.Round(time.Millisecond))
+		fmt.Fprintf(table, "/%s\t%v\t%v\t%.1f\t%v\n", path, few.Round(10*time.Microsecond), many.Round(10*time.Microsecond), ratio, first.Round(time.Millisecond))
 	}
 	_ = table.Flush()
 	b.ReportMetric(worst, "worst-ratio")

@@ -89,6 +89,7 @@ func unrepeated() []string {
 		"POST ~/plan", "POST ~/missing-code", "POST ~/code-room", "POST ~/connections/{connection}/test", "POST ~/connections/{connection}/clear",
 		"POST ~/functions/{name}/restart", "POST ~/backlog/{waiting}/{queue}/purge", "sqs PurgeQueue", "sqs UntagQueue",
 		"POST ~/functions/{name}/inspection", "POST ~/invocations/lookup", "POST ~/invocations/release", "POST ~/tables/{table}/import/check",
+		"POST ~/survey", "POST ~/survey/groups",
 		// These change something that already counts, within a fixed size.
 		"POST ~/sources/{kind}/{source}/receive", "POST ~/sources/{kind}/{source}/settle", "POST ~/backlog/{waiting}/{queue}/redrive",
 		"POST ~/backlog/{waiting}/{queue}/retry",

@@ -170,6 +170,9 @@ func (s *Messages) latestMaps(ctx context.Context, app string) ([]string, error)
 
 // failedAttempts serves GET …/invocations/{id}/attempts.
 func (s *Messages) failedAttempts(c *rest.Request) error {
+	if s.Events == nil {
+		return rest.ErrNoEvents
+	}
 	return c.Reply(http.StatusOK, wire.List[wire.FailedAttempt]{Items: s.Past.FailedAttempts(c.R.Context(), string(rest.AppOf(c.R)), c.R.PathValue("id"))})
 }
 

@@ -117,6 +117,9 @@ func (s Executions) explainedPage(c *rest.Request, prefix string, q durable.Quer
 	} else {
 		found, next, err = s.Engine.Search(ctx, app, prefix, q)
 	}
+	if err != nil {
+		return nil, err
+	}
 	out := executionsView(found, next)
 	var reading errgroup.Group
 	reading.SetLimit(16)
@@ -130,7 +133,7 @@ func (s Executions) explainedPage(c *rest.Request, prefix string, q durable.Quer
 			})
 		}
 	}
-	return out, cmp.Or(err, reading.Wait())
+	return out, reading.Wait()
 }
 
 // find returns the execution in the request's path.

@@ -24,8 +24,6 @@ type work struct {
 	Params params
 	Survey part[wire.Survey]
 	Pager  pager
-	// Retried means that a running map retries these calls itself.
-	Retried bool
 	// drawn and back are parameters of the actions.
 	drawn, back string
 	scopes      Scopes
@@ -201,8 +199,11 @@ func (w *work) headline() (title, tone string) {
 // chooseApp returns the apps that the token sees. Unless the request names one, it also returns a redirect to the busiest.
 func (r *request) chooseApp() (apps []string, redirect *page, _ error) {
 	apps, err := r.apps()
-	if err != nil || r.params.Get("app") != "" {
-		return apps, nil, cmp.Or(err, checkApp(apps, r.params.Get("app")))
+	if err != nil {
+		return nil, nil, err
+	}
+	if app := r.params.Get("app"); app != "" {
+		return apps, nil, checkApp(apps, app)
 	}
 	if len(apps) == 0 {
 		return nil, &page{template: "empty", Section: "Calls", Title: "There is no function yet."}, nil
@@ -252,7 +253,6 @@ func calls(r *request) (*page, error) {
 	d.Held.V = first(slices.DeleteFunc(d.Held.V, func(q queueRow) bool {
 		return q.Kind != "async" || q.Ready == 0 || q.Remedy() == "" || sel.Function != "" && q.Name != sel.Function
 	}), 3)
-	d.Work.Retried = sel.Group != "" && len(d.Groups.V) == 1 && d.Groups.V[0].Map.Alive(r.now)
 	p := &page{template: "calls", Section: "Calls", Command: covey("invocation list --async").selecting(app, sel), Data: &d}
 	p.Title, p.Tone = d.Work.headline()
 	if sel.Group != "" && len(d.Groups.V) == 1 && d.Groups.V[0].Map != nil {

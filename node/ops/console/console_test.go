@@ -155,8 +155,8 @@ func TestOnlyPagesOfTheConsoleAreReturnedTo(t *testing.T) {
 
 func TestCommandsKeepUsersTextAsText(t *testing.T) {
 	t.Parallel()
-	got := covey("invocation show").flags("group", "it's $(x)", "cause", "").operand("-a b")
-	if want := command(`covey invocation show --group 'it'\''s $(x)' -- '-a b'`); got != want {
+	got := command("show").flags("group", "it's $(x)", "cause", "").operand("-a b")
+	if want := command(`show --group 'it'\''s $(x)' -- '-a b'`); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

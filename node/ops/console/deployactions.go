@@ -172,7 +172,11 @@ func planPause(pause bool) func(*request) (*dialog, error) {
 		}
 		name := t.App + "/" + t.Name
 		if t.Paused == pause || t.Revision != r.params.number("revision") {
-			return nil, stale("the trigger %s has changed, and is %s now", name, map[bool]string{true: "paused", false: "active"}[t.Paused])
+			state := "active"
+			if t.Paused {
+				state = "paused"
+			}
+			return nil, stale("the trigger %s has changed, and is %s now", name, state)
 		}
 		function, _, _ := strings.Cut(t.Function, ":")
 		d := &dialog{Verb: "Resume", Effect: fmt.Sprintf("It starts calling %s again.", function), Back: to(link("functions", t.App, function), "tab", "triggers")}
@@ -254,8 +258,10 @@ func planDrain(drain bool) func(*request) (*dialog, error) {
 			return nil, stale("that node has left the cluster")
 		}
 		node := all[at]
-		if node.Draining == drain {
-			return nil, stale("%s %s", node.Name, map[bool]string{true: "is already draining", false: "is not draining"}[drain])
+		if drain && node.Draining {
+			return nil, stale("%s is already draining", node.Name)
+		} else if !drain && !node.Draining {
+			return nil, stale("%s is not draining", node.Name)
 		}
 		name := node.Name
 		if slices.ContainsFunc(all, func(n wire.NodeStatus) bool { return n.Name == name && n.ID != node.ID }) {

@@ -18,7 +18,7 @@ func formats(s Scopes) template.FuncMap {
 	return template.FuncMap{
 		"number": number, "duration": duration, "bytes": size, "percent": percent, "plural": plural, "link": link, "to": to, "action": s.actionLink,
 		"join": strings.Join, "trimPrefix": strings.TrimPrefix, "reason": reason, "sentence": sentence, "tone": statusTone,
-		"firstLine": firstLine, "clip": clip, "name": visible, "stage": stageLabel, "stamp": stamp, "share": share, "live": liveAlias, "isPage": isPage,
+		"firstLine": firstLine, "clip": clip, "excerpt": excerpt, "name": visible, "stage": stageLabel, "stamp": stamp, "share": share, "live": liveAlias, "isPage": isPage,
 		"cause":  func(text string) string { return strings.TrimPrefix(text, "function: ") },
 		"pieces": func(text string) []string { return strings.Split(text, "`") },
 		"odd":    func(i int) bool { return i%2 == 1 },
@@ -32,6 +32,15 @@ func clip(most int, text string) string {
 		return short + "…"
 	}
 	return text
+}
+
+// excerpt returns the beginning of a value, for a list.
+func excerpt(text string) string {
+	const lines, characters = 6, 600
+	if all := strings.SplitN(text, "\n", lines+1); len(all) > lines {
+		text = strings.Join(all[:lines], "\n") + "…"
+	}
+	return clip(characters, text)
 }
 
 // firstLine returns the beginning of an error, for a list.

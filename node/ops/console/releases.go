@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"context"
 	"slices"
 
@@ -19,7 +18,10 @@ type appReleases struct {
 
 func releases(r *request) (*page, error) {
 	apps, err := r.apps()
-	if err = cmp.Or(err, checkApp(apps, r.params.Get("app"))); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := checkApp(apps, r.params.Get("app")); err != nil {
 		return nil, err
 	}
 	var d struct {

@@ -190,7 +190,7 @@ const scenes = {
 	},
 
 	async map() {
-		await deploy('resize', 'triggers: {resizing: {async: true, maxConcurrency: 2}}');
+		await deploy('resize', 'triggers: {resizing: {async: true, maxConcurrency: 2, attempts: 1}}');
 		const inputs = `${process.env.HOME}/inputs.jsonl`;
 		fs.writeFileSync(inputs, range(2000).map((n) => `${JSON.stringify(n === 1 ? { fail: 'value', n } : { hold: 0.3 })}\n`).join(''));
 		const map = spawn(binary, ['--data-dir', dataDir, 'map', 'shop/resize', inputs], { stdio: 'ignore' });
@@ -249,7 +249,7 @@ const scenes = {
 		await follow(page.locator('.logs a').last());
 		await see('h1', /call of shop\/pack/);
 		await open('functions/shop/pack');
-		await covey('function', 'delete', 'shop/pack', '--yes');
+		await covey('function', 'delete', 'shop/pack', '--triggers', '--yes');
 		await see('h1', 'Not Found');
 	},
 
@@ -373,7 +373,7 @@ const scenes = {
 		await open('releases');
 		assert.match(await printed(), /cart/);
 		await look('releases');
-		await act(link('Roll back to this', row(/cart.*\b3\b/s)), /^Return shop from release \d+ to release/, 'has returned to release');
+		await act(link('Roll back to this', row('version 1 -> 3')), /^Return shop from release \d+ to release/, 'has returned to release');
 
 		await open('functions/shop/cart?tab=test');
 		await page.getByLabel('Payload').fill('{"status": 503}');
