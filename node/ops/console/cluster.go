@@ -70,7 +70,7 @@ func nodes(r *request) (*page, error) {
 }
 
 func activity(r *request) (*page, error) {
-	query := wire.AuditQuery{App: r.params.Get("app"), Text: strings.TrimSpace(r.params.Get("search")), Before: r.params.number("after"), Limit: 100}
+	query := wire.AuditQuery{App: r.params.Get("app"), Text: strings.TrimSpace(r.params.Get("search")), Before: r.params.number("after"), Limit: rowsPerPage}
 	records, err := r.api.Audit(r.Context(), query)
 	if err != nil {
 		return nil, err

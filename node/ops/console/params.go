@@ -78,8 +78,8 @@ func (p params) pagesUpTo(next string) (to pager) {
 	return to
 }
 
-// rowsPerPage is the length of most lists.
-const rowsPerPage = 50
+// rowsPerPage is the length of the lists. Rendering their rows takes most of a page's time.
+const rowsPerPage = 25
 
 // pageOf returns the requested page of a list in memory.
 func pageOf[T any](p params, all []T) (rows []T, to pager) {

@@ -14,6 +14,9 @@ const maxReleaseApps = 20
 type appReleases struct {
 	App      string
 	Releases part[[]wire.Release]
+	// Live is the newest release's number, which need not be on the page.
+	Live  uint64
+	Pager pager
 }
 
 func releases(r *request) (*page, error) {
@@ -42,6 +45,10 @@ func releases(r *request) (*page, error) {
 	var shown []string
 	for _, a := range d.Shown {
 		shown = append(shown, a.App)
+		if all := a.Releases.V; len(all) > 0 {
+			a.Live = all[0].Number
+			a.Releases.V, a.Pager = pageOf(params{"app": {a.App}, "page": {r.params.Get("page")}}, all)
+		}
 	}
 	return &page{template: "releases", Section: "Releases", Command: covey("release list").inEach(shown), Title: "What was deployed", Data: &d}, nil
 }

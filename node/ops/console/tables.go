@@ -14,9 +14,6 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// itemsPerPage is how many items a table's page shows.
-const itemsPerPage = 25
-
 func tables(r *request) (*page, error) {
 	var d part[[]wire.Source]
 	load(r, &d, func(ctx context.Context) ([]wire.Source, error) { return r.api.Sources(ctx, "", "table") })
@@ -63,7 +60,7 @@ func (d *tableData) KeyNames() (names []string) {
 // so the partition with exactly that key comes first, unless the request asks for the scan.
 func (d *tableData) search(ctx context.Context, r *request) (wire.Items, error) {
 	read := func() (wire.Items, error) {
-		return value(r.api.ItemPage(ctx, d.App, d.Name, d.Prefix, r.params.Get("after"), itemsPerPage))
+		return value(r.api.ItemPage(ctx, d.App, d.Name, d.Prefix, r.params.Get("after"), rowsPerPage))
 	}
 	prefix, sortPrefix, names := r.params.Get("prefix"), r.params.Get("sort"), d.KeyNames()
 	if len(names) > 0 && prefix != "" && r.params.Get("scan") == "" {

@@ -52,9 +52,15 @@ const submit = (target, name, events, options = {}) => api('POST', `/v1/apps/sho
 });
 
 const open = (path, on = page) => on.goto(`${origin}/console/${path}`);
-const see = (selector, text, on = page) => on.locator(selector, { hasText: text }).first().waitFor();
 const link = (name, within = page) => within.getByRole('link', { name, exact: true }).first();
 const row = (text, on = page) => on.locator('tbody tr', { hasText: text }).first();
+
+// see waits for a text. A page leaves out the parts that are late, so one that does not refresh itself is loaded again.
+async function see(selector, text, on = page) {
+	const found = on.locator(selector, { hasText: text }).first();
+	for (let i = 0; i < 5 && !await found.count() && await on.locator('#live:not([hx-get])').count(); i++) await on.reload();
+	await found.waitFor();
+}
 
 // follow activates a link or a button with the keyboard, and waits for the next page.
 async function follow(control) {
@@ -103,18 +109,18 @@ const scenes = {
 
 	async failures() {
 		await deploy('bill', 'triggers: {bills: {async: true, attempts: 1}}');
-		await submit('bill', 'key', range(55).map((n) => ({ fail: 'key', n, note: `${'x'.repeat(3000)}  end` })));
+		await submit('bill', 'key', range(35).map((n) => ({ fail: 'key', n, note: `${'x'.repeat(3000)}  end` })));
 		await submit('bill', 'value', range(4).map((n) => ({ fail: 'value', n })), { group: 'a  b' });
 		await submit('bill', 'os', [{ fail: 'os', n: 1 }]);
 		await submit('bill', 'good', [{}]);
 		await open('calls?app=shop&status=failed');
-		await see('h1', /^60 failed\.$/);
-		await see('#causes tbody', /KeyError: 'order # is bad'\s*55.*ValueError: order # is bad\s*4.*OSError: order # is bad\s*1/s);
+		await see('h1', /^40 failed\.$/);
+		await see('#causes tbody', /KeyError: 'order # is bad'\s*35.*ValueError: order # is bad\s*4.*OSError: order # is bad\s*1/s);
 		await look('calls-failed');
 		const ids = () => page.locator('#list tbody th > a').allInnerTexts();
 		const first = await ids();
 		await follow(link('Next page'));
-		assert.equal(new Set([...first, ...await ids()]).size, 60);
+		assert.equal(new Set([...first, ...await ids()]).size, 40);
 		await follow(link('Previous page'));
 		assert.deepEqual(await ids(), first);
 		await follow(link('ValueError: order # is bad'));
@@ -122,6 +128,7 @@ const scenes = {
 
 		await open('calls/shop?id=key-007');
 		await see('#attempts', /1: KeyError: 'order 7 is bad'/);
+		await see('#input pre', 'end');
 		assert.match(await page.locator('#input pre').innerText(), /x{3000} {2}end/);
 		await look('call-failed');
 		await open('calls/shop?id=good-000');
@@ -133,9 +140,10 @@ const scenes = {
 		await deploy('bill', 'triggers: {bills: {async: true, attempts: 1}}', 'def handler(event, context):\n    return "fixed"\n');
 		await open('calls/shop?id=os-000');
 		await act(link('Retry'), 'Retry the call os-000 of shop/bill?', 'Retried 1 call.');
+		await see('h1', 'succeeded');
 		await see('#result pre', 'fixed');
 		await open('calls?app=shop&status=failed');
-		await act(link('Retry', row('KeyError')), /^Retry 55 failed calls with the cause/, 'Retried 55 calls.');
+		await act(link('Retry', row('KeyError')), /^Retry 35 failed calls with the cause/, 'Retried 35 calls.');
 		await see('h1', /^4 failed\.$/);
 		await open('groups?app=shop');
 		await act(link('Retry failed'), /^Retry 4 failed calls in the group/, 'Retried 4 calls.');
@@ -425,7 +433,7 @@ const scenes = {
 // signIn returns a page that has asked for the functions, and has got there through the form.
 async function signIn(browser, secret) {
 	const context = await browser.newContext({ ignoreHTTPSErrors: true, viewport: { width: 1440, height: 900 } });
-	context.setDefaultTimeout(Number(process.env.PATIENCE ?? 90_000));
+	context.setDefaultTimeout(90_000);
 	const own = await context.newPage();
 	await open('functions?search=x', own);
 	await own.getByLabel('Token').fill(secret);
