@@ -165,6 +165,8 @@ func (b *bench) compete(ctx context.Context, c contest) error {
 
 // pass starts a system, and measures each load once.
 func (b *bench) pass(ctx context.Context, c contest, e *entrant) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, b.plan.timeout/2) // its share of the step's
+	defer cancel()
 	s, err := newQueueSystem(b.dir, c)
 	if err != nil {
 		return err

@@ -23,10 +23,11 @@ const clients = {
 			submitAll: (inputs) => queue.addBulk(inputs.map((data) => ({ name: 'task', data }))),
 			async call(input) {
 				if (!events) {
-					events = new QueueEvents('tasks', options);
+					// By default it would begin at its first read, and could miss the end of the first job.
+					events = new QueueEvents('tasks', { ...options, lastEventId: `${Date.now() - 1}-0` });
 					await events.waitUntilReady();
 				}
-				return (await queue.add('task', input)).waitUntilFinished(events);
+				return (await queue.add('task', input)).waitUntilFinished(events, 30_000);
 			},
 			async endCalls() {
 				await events.close();
