@@ -218,6 +218,13 @@ func (k *kafkaRig) console(t *testing.T) {
 	admin, _ := k.visit(t, k.token)
 	admin.expect("GET", "queues", "", 200, "2 messages waiting")
 	admin.expect("GET", "queues/default/trigger/seen", "", 200, "2 waiting on k.")
+	await(t, kafkaWait, "the chart has the lag", func() error {
+		depths, err := k.api.Depths(t.Context(), "default", "trigger", "seen")
+		if err == nil && (len(depths) == 0 || depths[0].Waiting != 2 || depths[0].Oldest != 0) {
+			return fmt.Errorf("it has %+v", depths)
+		}
+		return err
+	})
 	paused := admin.expect("GET", "queues/default/trigger/seen", "", 200, "its trigger is paused")
 
 	k.handle(func(context.Context, relayed) any { return make(chan int) }) // it has no JSON, so the function fails

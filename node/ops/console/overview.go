@@ -57,7 +57,7 @@ func overview(r *request) (*page, error) {
 			d.Failing = f
 		}
 	}
-	d.Queues.V = slices.DeleteFunc(d.Queues.V, func(q queueRow) bool { return q.Dead+q.Waiting()+q.Delayed+q.Leased == 0 })
+	d.Queues.V = slices.DeleteFunc(d.Queues.V, func(q queueRow) bool { return q.Dead+q.Ready+q.Delayed+q.Leased == 0 })
 	dead := slices.IndexFunc(d.Queues.V, func(q queueRow) bool { // a running map retries its inputs itself
 		return q.Dead > 0 && !slices.ContainsFunc(d.Maps, func(g groupRow) bool { return g.App == q.App && q.Path() == "async/"+g.Map.Function })
 	})

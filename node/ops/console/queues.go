@@ -20,16 +20,13 @@ type queueRow struct {
 	// Trigger consumes the queue, and Function handles its messages. Either may be missing.
 	Trigger  *wire.Trigger
 	Function string
-	// Connection is set if the events come from another server. Lag of them wait there, and Problem says what keeps them.
+	// Connection is set if the events come from another server. Lag of the ready ones wait there, and Problem says what keeps them.
 	Connection, Problem string
 	Lag                 uint64
 }
 
 // Path returns KIND/NAME.
 func (q queueRow) Path() string { return q.Kind + "/" + q.Name }
-
-// Waiting counts the messages that could run now.
-func (q queueRow) Waiting() uint64 { return q.Ready + q.Lag }
 
 // failures says what its dead letters mean.
 func (q queueRow) failures() string {
@@ -88,7 +85,7 @@ func (r *request) queues(ctx context.Context, apps []string) ([]queueRow, error)
 	err := loading.Wait()
 	all := slices.Concat(byApp...)
 	slices.SortStableFunc(all, func(a, b queueRow) int {
-		return cmp.Or(cmp.Compare(b.Dead, a.Dead), cmp.Compare(b.Waiting()+b.Delayed, a.Waiting()+a.Delayed))
+		return cmp.Or(cmp.Compare(b.Dead, a.Dead), cmp.Compare(b.Ready+b.Delayed, a.Ready+a.Delayed))
 	})
 	return all, err
 }
@@ -168,7 +165,7 @@ func queues(r *request) (*page, error) {
 	var dead, waiting, delayed uint64
 	for _, q := range d.Rows.V {
 		dead += q.Dead
-		waiting += q.Waiting()
+		waiting += q.Ready
 		delayed += q.Delayed
 	}
 	d.Rows.V, d.Pager = pageOf(r.params, d.Rows.V)

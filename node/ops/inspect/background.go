@@ -54,10 +54,27 @@ func (in *Inspector) Depths(ctx context.Context, queue string) []wire.Depth {
 // SampleDepths keeps a day of the queues' lengths in memory, until ctx is done.
 func (in *Inspector) SampleDepths(ctx context.Context) error {
 	for backoff.Sleep(ctx, depthEvery) {
-		queues, _ := in.cfg.Events.Depths() // none unless this node leads
+		queues, leads := in.cfg.Events.Depths()
+		if leads {
+			queues = in.withLags(ctx, queues)
+		}
 		in.sampled.add(queues, in.cluster.Clock().Now())
 	}
 	return nil
+}
+
+// withLags adds the events that wait on other servers to the ready messages of their queues.
+func (in *Inspector) withLags(ctx context.Context, queues []*eventspb.QueueInfo) []*eventspb.QueueInfo {
+	for _, s := range in.cfg.Connections.Statuses(ctx, "") {
+		for _, f := range s.Feeds {
+			if at := slices.IndexFunc(queues, func(q *eventspb.QueueInfo) bool { return q.GetQueue() == f.StoredName() }); at >= 0 {
+				queues[at].Ready += f.Lag
+			} else {
+				queues = append(queues, &eventspb.QueueInfo{Queue: f.StoredName(), Ready: f.Lag})
+			}
+		}
+	}
+	return queues
 }
 
 // addDepth adds a sample that is not older than the others.
@@ -84,7 +101,10 @@ func (s *depthSamples) add(queues []*eventspb.QueueInfo, now time.Time) {
 	}
 	for _, q := range queues {
 		if n := q.GetReady() + q.GetDelayed(); n > 0 {
-			age := max(now.Sub(time.UnixMilli(q.GetOldestUnixMs())), 0)
+			var age time.Duration
+			if oldest := q.GetOldestUnixMs(); oldest != 0 { // a lag has no age
+				age = max(now.Sub(time.UnixMilli(oldest)), 0)
+			}
 			s.byQueue[q.GetQueue()] = addDepth(s.byQueue[q.GetQueue()], wire.Depth{Start: now.UTC().Truncate(time.Minute), Waiting: n, Oldest: wire.Duration(age)})
 		}
 	}

@@ -8,7 +8,7 @@ const looks = require('./consolelooks.js');
 const [executablePath, binary, dataDir, badVersion, token, addresses, victims, screenshots] = process.argv.slice(2);
 const covey = async (...args) => (await promisify(execFile)(binary, [...args, '--data-dir', dataDir])).stdout.trim();
 const markup = '<img src=x onerror="window.injected=1">';
-const inspect = (page, name) => looks.inspect(page, name, screenshots);
+const inspect = (page, name) => looks.tabThrough(page, name).then(() => looks.inspect(page, name, screenshots));
 const sent = { calls: 0, errors: 0 };
 
 // load calls the function through every node at once.

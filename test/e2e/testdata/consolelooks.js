@@ -1,4 +1,5 @@
 // Checks how a page of the console looks, and that the keyboard reaches all of it.
+/* global document, window, NodeFilter, Range, innerWidth, requestAnimationFrame, getComputedStyle, getSelection -- in the functions that run in the page */
 const assert = require('node:assert/strict');
 const axe = require('axe-core');
 

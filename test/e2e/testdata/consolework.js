@@ -1,4 +1,5 @@
 // Uses the console's pages for background work and data in Chromium. Each scene sets up what it needs.
+/* global document, window, location -- in the functions that run in the page */
 const assert = require('node:assert/strict');
 const { execFile, spawn } = require('node:child_process');
 const { randomBytes, randomUUID } = require('node:crypto');
