@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -71,6 +72,7 @@ func load(t *testing.T, handler string, host plugins.HostHandler, change func(*p
 	command := python.Command(interpreter, dir)
 	f := &function{t: t, cmd: exec.Command(command[0], command[1:]...), stdout: stdout, done: make(chan struct{})}
 	f.cmd.ExtraFiles = []*os.File{remote}
+	f.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	f.cmd.Env = []string{"COVEY_PLUGIN=1", "PATH=/usr/bin:/bin", "TMPDIR=" + t.TempDir()}
 	f.cmd.Stdout, f.cmd.Stderr = output, &f.stderr
 	if err := f.cmd.Start(); err != nil {
@@ -83,8 +85,8 @@ func load(t *testing.T, handler string, host plugins.HostHandler, change func(*p
 		close(f.done)
 	})
 	t.Cleanup(func() {
-		_ = f.cmd.Process.Kill()
-		_ = f.conn.Close() // ends the processes that it has forked
+		_ = syscall.Kill(-f.cmd.Process.Pid, syscall.SIGKILL) // as on a node, where no child outlives its instance
+		_ = f.conn.Close()                                    // ends the processes that it has forked
 		wg.Wait()
 		_ = stdout.Close()
 		if t.Failed() {
