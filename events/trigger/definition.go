@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	"google.golang.org/protobuf/proto"
 
@@ -37,7 +38,7 @@ func Parse(app, name, function string, in setting.Input) (*clusterpb.Trigger, er
 		return nil, fmt.Errorf("%.100q cannot receive events: want a function of the app, queue/NAME, topic/NAME, bus/NAME, stream/NAME or connection/NAME", function)
 	}
 	settings := k.bind(t)
-	if err := k.read(in, settings, Kind.Settings); err != nil {
+	if err := k.read(in, settings, triggerCatalog()); err != nil {
 		return nil, err
 	}
 	if !settings[0].IsSet() {
@@ -61,12 +62,32 @@ func Target(t *clusterpb.Trigger) string {
 	return strings.TrimSuffix(t.GetFunction()+":"+t.GetQualifier(), ":")
 }
 
+// catalog describes the settings of all kinds. Making it takes far longer than parsing a trigger, so it is
+// shared, and nothing may be read into its settings.
+type catalog struct {
+	all    setting.List
+	byKind map[string]setting.List
+}
+
+var (
+	triggerCatalog = sync.OnceValue(func() *catalog { return catalogOf(Kind.Settings) })
+	sourceCatalog  = sync.OnceValue(func() *catalog { return catalogOf(Kind.SourceSettings) })
+)
+
+func catalogOf(settings func(Kind) setting.List) *catalog {
+	c := &catalog{all: union(settings), byKind: map[string]setting.List{}}
+	for _, k := range Kinds() {
+		c.byKind[k.Name] = settings(k)
+	}
+	return c
+}
+
 // Select returns the kind that the input names. It must name exactly one.
 func Select(in setting.Input) (Kind, error) {
 	var selected Kind
 	var all, found []string
 	for _, k := range Kinds() {
-		s := k.Settings()[0]
+		s := triggerCatalog().byKind[k.Name][0]
 		all = append(all, in.Spell(s))
 		if in.Has(s) {
 			selected = k
@@ -83,15 +104,15 @@ func Select(in setting.Input) (Kind, error) {
 }
 
 // read reads a kind's own settings and rejects those of other kinds.
-func (k Kind) read(in setting.Input, own setting.List, settings func(Kind) setting.List) error {
+func (k Kind) read(in setting.Input, own setting.List, known *catalog) error {
 	errs := []error{own.Read(in)}
-	for _, s := range union(settings) {
+	for _, s := range known.all {
 		if _, ok := own.Find(s.Name); ok || !in.Has(s) {
 			continue
 		}
 		var kinds []string
 		for _, other := range Kinds() {
-			if _, ok := settings(other).Find(s.Name); ok {
+			if _, ok := known.byKind[other.Name].Find(s.Name); ok {
 				kinds = append(kinds, other.Name)
 			}
 		}
@@ -152,7 +173,7 @@ func ReadSource(key state.SourceKey, in setting.Input) (*clusterpb.Source, error
 		return nil, fmt.Errorf("unknown kind of source %q: want one of %v", key.Kind, state.SourceKinds())
 	}
 	s := &clusterpb.Source{Kind: k.Name, App: string(key.App), Name: key.Name}
-	return s, errors.Join(state.CheckSourceName(key.Name), k.read(in, k.bindSource(s), Kind.SourceSettings))
+	return s, errors.Join(state.CheckSourceName(key.Name), k.read(in, k.bindSource(s), sourceCatalog()))
 }
 
 // CheckSource validates each setting of a source that did not come from ParseSource.
