@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -167,7 +166,10 @@ func (g objectCommands) copyTree(ctx context.Context, files []treeFile, copyOne 
 			return nil
 		})
 	}
-	err := cmp.Or(work.Wait(), ctx.Err())
+	err := work.Wait()
+	if err == nil {
+		err = ctx.Err()
+	}
 	_ = bar.Finish() // likewise
 	g.say("copied %d of %d files (%s)", copied, len(files), size(copiedBytes))
 	if failed := int64(len(files)) - copied; err == nil && failed > 0 {
