@@ -82,7 +82,8 @@ func TestAStaleShiftFormBringsNoVersionBack(t *testing.T) {
 		}
 	}
 	s.want(ExitOK, "invoke other", "3")
-	if status, page := shift("from=3&to=1&percent=10"); status != http.StatusOK {
+	revision := s.want(ExitOK, "function show other -o json", `(?s)"name": "live",.*?"revision": (\d+)`)[1] // the form carries it too
+	if status, page := shift("from=3&to=1&percent=10&revision=" + revision); status != http.StatusOK {
 		t.Errorf("a fresh form: got %d\n%s", status, page)
 	}
 	s.want(ExitOK, "function show other -o json", `(?s)"version": 3,\s*"other": 1,\s*"other_weight": 0.1`)
