@@ -4208,7 +4208,7 @@ components:
           type: string
         idempotent: {description: Allow a call to be retried when its outcome is unknown., type: boolean}
         idle_ttl_ms:
-          description: How long an idle instance is kept; by default a day if it is slow to start, unless its memory is needed (at most 24h).
+          description: How long an instance is kept after its last call; by default a few minutes, or a day if the function is slow to start; a node that needs the memory stops it sooner (at most 24h).
           minimum: 0
           type: integer
         init_run:
@@ -4264,7 +4264,7 @@ components:
           items: {type: string}
           type: array
         preload:
-          description: Import a Python handler once in each instance, and fork a worker process for each concurrent call; memory is then 768MiB by default.
+          description: Import a Python handler once in each instance, and fork a worker process for each concurrent call.
           type: boolean
         provisioned:
           description: '`provisioned` keeps instances warm on a schedule.'
@@ -4982,7 +4982,7 @@ components:
           type: string
         idempotent: {description: Allow a call to be retried when its outcome is unknown., type: boolean}
         idle_ttl_ms:
-          description: How long an idle instance is kept; by default a day if it is slow to start, unless its memory is needed (at most 24h).
+          description: How long an instance is kept after its last call; by default a few minutes, or a day if the function is slow to start; a node that needs the memory stops it sooner (at most 24h).
           minimum: 0
           type: integer
         init_run:
@@ -5042,7 +5042,7 @@ components:
           items: {type: string}
           type: array
         preload:
-          description: Import a Python handler once in each instance, and fork a worker process for each concurrent call; memory is then 768MiB by default.
+          description: Import a Python handler once in each instance, and fork a worker process for each concurrent call.
           type: boolean
         provisioned:
           description: '`provisioned` keeps instances warm on a schedule.'
@@ -5512,7 +5512,7 @@ components:
           type: string
         idempotent: {description: Allow a call to be retried when its outcome is unknown., type: boolean}
         idle_ttl_ms:
-          description: How long an idle instance is kept; by default a day if it is slow to start, unless its memory is needed (at most 24h).
+          description: How long an instance is kept after its last call; by default a few minutes, or a day if the function is slow to start; a node that needs the memory stops it sooner (at most 24h).
           minimum: 0
           type: integer
         init_run:
@@ -5568,7 +5568,7 @@ components:
           items: {type: string}
           type: array
         preload:
-          description: Import a Python handler once in each instance, and fork a worker process for each concurrent call; memory is then 768MiB by default.
+          description: Import a Python handler once in each instance, and fork a worker process for each concurrent call.
           type: boolean
         provisioned:
           description: '`provisioned` keeps instances warm on a schedule.'
@@ -5831,7 +5831,7 @@ components:
           type: string
         idempotent: {description: Allow a call to be retried when its outcome is unknown., type: boolean}
         idle_ttl_ms:
-          description: How long an idle instance is kept; by default a day if it is slow to start, unless its memory is needed (at most 24h).
+          description: How long an instance is kept after its last call; by default a few minutes, or a day if the function is slow to start; a node that needs the memory stops it sooner (at most 24h).
           minimum: 0
           type: integer
         init_run:
@@ -5887,7 +5887,7 @@ components:
           items: {type: string}
           type: array
         preload:
-          description: Import a Python handler once in each instance, and fork a worker process for each concurrent call; memory is then 768MiB by default.
+          description: Import a Python handler once in each instance, and fork a worker process for each concurrent call.
           type: boolean
         provisioned:
           description: '`provisioned` keeps instances warm on a schedule.'

@@ -51,7 +51,7 @@ type FunctionSpec struct {
 	Health string `json:"health,omitempty"`
 	// Host name that the health check asks for (default the function's first domain).
 	HealthHost string `json:"health_host,omitempty"`
-	// How long an idle instance is kept; by default a day if it is slow to start, unless its memory is needed (at most 24h).
+	// How long an instance is kept after its last call; by default a few minutes, or a day if the function is slow to start; a node that needs the memory stops it sooner (at most 24h).
 	IdleTTLMS uint64 `json:"idle_ttl_ms,omitempty"`
 	// Allow a call to be retried when its outcome is unknown.
 	Idempotent bool `json:"idempotent,omitempty"`
@@ -63,7 +63,7 @@ type FunctionSpec struct {
 	OutputType string `json:"output_type,omitempty"`
 	// Number of calls that one instance handles at a time; by default 1000 for Go, gRPC plugins and Workers modules, 4000 for http, 64 with preload, otherwise 1 (at most 10000).
 	Concurrency uint32 `json:"concurrency,omitempty"`
-	// Import a Python handler once in each instance, and fork a worker process for each concurrent call; memory is then 768MiB by default.
+	// Import a Python handler once in each instance, and fork a worker process for each concurrent call.
 	Preload bool `json:"preload,omitempty"`
 	// Number of instances to keep warm across the cluster (at most 100000).
 	MinInstances uint32 `json:"min_instances,omitempty"`
