@@ -127,3 +127,16 @@ func TestForkChargesTheSameShare(t *testing.T) {
 		t.Errorf("%d bytes are still reserved", b.Used())
 	}
 }
+
+func TestAnExpectedSizeIsReservedOnlyForATrustedCaller(t *testing.T) {
+	t.Parallel()
+	for kind, trusted := range map[Kind]bool{App: true, Client: false} {
+		for _, sent := range []int{0, 100_000, 300_000} {
+			ctx, h := New(128<<20).Hold(t.Context(), Share{kind, "a"})
+			got, err := ReadExpected(ctx, bytes.NewReader(make([]byte, sent)), 100_000)
+			if err != nil || len(got) != sent || h.Bytes() < int64(sent) || sent == 0 && h.Bytes() > 0 != trusted {
+				t.Errorf("%v: read %d of %d bytes with %d reserved: %v", kind, len(got), sent, h.Bytes(), err)
+			}
+		}
+	}
+}

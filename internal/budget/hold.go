@@ -138,9 +138,20 @@ func (h *Hold) Release() {
 
 // ReadAll is like [io.ReadAll], but reserves its buffer as it grows. The reservation
 // includes room for one decoded copy.
-func ReadAll(ctx context.Context, r io.Reader) ([]byte, error) {
+func ReadAll(ctx context.Context, r io.Reader) ([]byte, error) { return ReadExpected(ctx, r, 0) }
+
+// ReadExpected is ReadAll for about size bytes. If the caller is trusted, the buffer begins with that size, up to 512 KiB.
+func ReadExpected(ctx context.Context, r io.Reader, size int64) ([]byte, error) {
+	const least, most = 1 << 10, 512 << 10
 	hold := From(ctx)
-	buf := make([]byte, 0, 1<<10)
+	first := int64(least)
+	if hold.Trusted() {
+		first = max(min(size+1, most), least) // the read that finds the end needs room too
+	}
+	if err := hold.Take(2 * (first - least)); err != nil {
+		return nil, err
+	}
+	buf := make([]byte, 0, first)
 	for {
 		if len(buf) == cap(buf) {
 			if err := hold.Take(2 * int64(len(buf))); err != nil {

@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	// headroom is how much garbage a busy daemon may accumulate. More saves no CPU,
-	// because the heap then outgrows the caches.
-	headroom = 24 << 20
+	// A busy daemon may accumulate the garbage of a third of a second, within these bounds. Each collection scans
+	// the stacks of all running calls and shrinks the idle ones, but a larger heap outgrows the CPU's caches.
+	minHeadroom, maxHeadroom = 24 << 20, 128 << 20
 	// busyRate and quietRate are the allocation rates, in bytes per second, at which
 	// the daemon counts as busy (about 1,000 calls per second) and as idle.
 	busyRate  = 4 << 20
@@ -57,7 +57,7 @@ func (h *gcTuner) step() {
 	switch {
 	case rate >= busyRate:
 		h.quiet = 0
-		h.percent(percentFor(live))
+		h.percent(percentFor(live, rate))
 	case rate < quietRate:
 		// Release memory only once per idle period.
 		h.quiet++
@@ -70,9 +70,10 @@ func (h *gcTuner) step() {
 
 const defaultPercent = 100
 
-// percentFor returns the GOGC value that allows headroom above the live heap, but at
-// least Go's default.
-func percentFor(live uint64) int {
+// percentFor returns the GOGC value that allows the headroom for an allocation rate above the
+// live heap, but at least Go's default. The daemon's memory limit still applies.
+func percentFor(live, rate uint64) int {
+	headroom := min(max(rate/3, minHeadroom), maxHeadroom)
 	return int(max(headroom*100/max(live, 4<<20), defaultPercent))
 }
 

@@ -39,8 +39,17 @@ func TestHeapGrowsUnderLoadAndShrinksAfterIt(t *testing.T) {
 func TestHeapHeadroomIsBounded(t *testing.T) {
 	t.Parallel()
 	for live, want := range map[uint64]int{0: 600, 4 << 20: 600, 12 << 20: 200, 24 << 20: 100, 1 << 30: 100} {
-		if got := percentFor(live); got != want {
+		if got := percentFor(live, busyRate); got != want {
 			t.Errorf("with %d live: %d %%, want %d", live, got, want)
+		}
+	}
+}
+
+func TestHeapHeadroomFollowsTheAllocationRate(t *testing.T) {
+	t.Parallel()
+	for rate, want := range map[uint64]int{48 << 20: 150, 192 << 20: 400, 1 << 40: 800} {
+		if got := percentFor(16<<20, rate); got != want {
+			t.Errorf("at %d bytes a second: %d %%, want %d", rate, got, want)
 		}
 	}
 }

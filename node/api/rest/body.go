@@ -175,7 +175,7 @@ func ReadAll(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, error
 	if large := r.ContentLength > httpserver.MinRate || r.ContentLength < 0; large && budget.From(r.Context()).Trusted() {
 		body = Paced(w, r, bodyPause, limit)
 	}
-	return budget.ReadAll(r.Context(), http.MaxBytesReader(w, body, limit))
+	return budget.ReadExpected(r.Context(), http.MaxBytesReader(w, body, limit), min(r.ContentLength, limit))
 }
 
 // BodyError classifies a read error as a timeout, a truncated body or a malformed one.
