@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -30,6 +31,9 @@ func (g *Group) ConfirmLeadership(ctx context.Context) error {
 	if g.caughtUp.Load() != term || !g.IsLeader() {
 		_, err := g.ReadIndex(ctx)
 		return err
+	}
+	if slices.Equal(g.Voters(), []NodeID{g.cfg.ID}) && g.IsLeader() && g.raft.CurrentTerm() == term { // there is nobody to ask
+		return ctx.Err()
 	}
 	return g.await(ctx, g.reads, unchanged, func() error { return g.confirmLeadership(term) })
 }

@@ -31,7 +31,8 @@ type Store interface {
 	// GetMany reads items at once, with an empty Item for a missing one. It returns only the first ones if they are large.
 	GetMany(ctx context.Context, names []*eventspb.ItemName) ([]*eventspb.Item, error)
 	// Await blocks until the message that req names by its ID is not live, or until req's limits end the wait.
-	Await(ctx context.Context, req *eventspb.BrowseRequest) error
+	// gone means that the message is not a dead letter either.
+	Await(ctx context.Context, req *eventspb.BrowseRequest) (gone bool, _ error)
 	// Announce describes a queue, or returns nil if it does not exist. upcoming may be nil.
 	Announce(ctx context.Context, queue string, upcoming *eventspb.Upcoming) (*eventspb.QueueInfo, error)
 	Survey(ctx context.Context, req *eventspb.SurveyRequest) (*eventspb.SurveyResponse, error)

@@ -82,6 +82,11 @@ func (c *Calls) Status(ctx context.Context, app, id string) (*Status, error) {
 	if err != nil {
 		return nil, err
 	}
+	return c.withResult(ctx, app, id, s)
+}
+
+// withResult completes the status that a call has in its queue, which is nil if it has left that.
+func (c *Calls) withResult(ctx context.Context, app, id string, s *Status) (*Status, error) {
 	items, err := c.cfg.Store.GetMany(ctx, []*eventspb.ItemName{{Keyspace: dispatch.ResultKeyspace(app), Key: id}, {Keyspace: progressKeyspace(app), Key: id}})
 	if err != nil {
 		return nil, fmt.Errorf("find result of %s: %w", id, err)

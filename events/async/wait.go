@@ -29,7 +29,7 @@ func (c *Calls) Wait(ctx context.Context, app string, s *Status, limit time.Dura
 			return s, nil
 		}
 		m := s.stored
-		err = c.cfg.Store.Await(ctx, &eventspb.BrowseRequest{
+		_, err = c.cfg.Store.Await(ctx, &eventspb.BrowseRequest{
 			Prefix: m.GetQueue(), Id: m.GetMessage().GetId(), WaitMs: time.Until(deadline).Milliseconds() + 1, WaitAttempt: failures + 1 + m.GetLost(),
 		})
 		last := s
@@ -45,13 +45,21 @@ func (c *Calls) Wait(ctx context.Context, app string, s *Status, limit time.Dura
 	return s, err
 }
 
-// AwaitEnd blocks while a submitted call waits or runs, and returns what is left of limit. It saves one who only wants the
-// end from reading the status twice. It may return early, as after an error, so [Calls.Status] and [Calls.Wait] must follow.
-func (c *Calls) AwaitEnd(ctx context.Context, app, id string, limit time.Duration) (left time.Duration) {
+// AwaitEnd returns a call's status once it has ended, or once limit has passed or waiting is done. It saves one who only wants
+// the end from reading the status twice. It may return early, as after an error, so [Calls.Wait] must follow for what is left of limit.
+func (c *Calls) AwaitEnd(ctx, waiting context.Context, app, id string, limit time.Duration) (_ *Status, left time.Duration, err error) {
 	limit = min(limit, events.MaxWait)
 	began := time.Now()
-	_ = c.cfg.Store.Await(ctx, &eventspb.BrowseRequest{Prefix: events.Name(events.KindAsync, app, ""), Id: id, WaitMs: limit.Milliseconds() + 1})
-	return limit - time.Since(began)
+	places := searches(app, id)
+	places[0].WaitMs = limit.Milliseconds() + 1
+	gone, _ := c.cfg.Store.Await(waiting, places[0]) // after an error, Status asks again
+	var s *Status
+	if gone && len(places) == 1 {
+		s, err = c.withResult(ctx, app, id, nil)
+	} else {
+		s, err = c.Status(ctx, app, id)
+	}
+	return s, limit - time.Since(began), err
 }
 
 // failures returns how many attempts of a live call have failed.

@@ -92,12 +92,12 @@ func (w *watchers) wakeLocked(queue string, seq uint64) {
 }
 
 // await returns once the message that a request names is not live, has gone past the request's attempt, or
-// the request's time is up.
-func (l *leader) await(ctx context.Context, req *eventspb.BrowseRequest) error {
+// the request's time is up. gone means that no queue has the message, and no dead letter either.
+func (l *leader) await(ctx context.Context, req *eventspb.BrowseRequest) (gone bool, _ error) {
 	_, app, _, _ := events.Split(req.GetPrefix())
 	l.leases.awaited.note(app, l.cfg.clock.Now())
 	if err := l.proposer.readBarrier(ctx); err != nil {
-		return err
+		return false, err
 	}
 	timeout := time.NewTimer(min(time.Duration(req.GetWaitMs())*time.Millisecond, events.MaxWait))
 	defer timeout.Stop()
@@ -109,7 +109,7 @@ func (l *leader) await(ctx context.Context, req *eventspb.BrowseRequest) error {
 		m, err := l.store.Find(req.GetPrefix(), req.GetId())
 		retried := req.GetWaitAttempt() != 0 && m.GetAttempt() > req.GetWaitAttempt()
 		if m == nil || m.GetState() == eventspb.State_STATE_DEAD || retried {
-			return err
+			return m == nil && err == nil, err
 		}
 		// A change between a read and the watch would be missed, so each new watch is followed by another read.
 		if watched.GetQueue() != m.GetQueue() || watched.GetSeq() != m.GetSeq() {
@@ -122,25 +122,27 @@ func (l *leader) await(ctx context.Context, req *eventspb.BrowseRequest) error {
 		case <-changed:
 			watched = nil
 		case <-timeout.C:
-			return nil
+			return false, nil
 		case <-l.leases.done:
-			return unavailable(errLeadershipLost)
+			return false, unavailable(errLeadershipLost)
 		case <-ctx.Done():
-			return ctx.Err()
+			return false, ctx.Err()
 		}
 	}
 }
 
 // Await blocks until the message that req names by its ID is done, dead or removed, or until req.WaitMs has passed.
-// A leader of an earlier build answers at once.
-func (c *Client) Await(ctx context.Context, req *eventspb.BrowseRequest) error {
+// gone means that it is neither live nor a dead letter. A leader of an earlier build answers at once.
+func (c *Client) Await(ctx context.Context, req *eventspb.BrowseRequest) (gone bool, err error) {
 	deadline := time.Now().Add(min(time.Duration(req.GetWaitMs())*time.Millisecond, events.MaxWait))
 	ctx, cancel := context.WithDeadline(ctx, deadline.Add(callTimeout))
 	defer cancel()
-	return c.finder.poll(ctx, func(ctx context.Context, leader eventspb.EventsClient) error {
-		_, err := leader.Browse(ctx, &eventspb.BrowseRequest{
+	err = c.finder.poll(ctx, func(ctx context.Context, leader eventspb.EventsClient) error {
+		res, err := leader.Browse(ctx, &eventspb.BrowseRequest{
 			Prefix: req.GetPrefix(), Id: req.GetId(), Brief: true, WaitAttempt: req.GetWaitAttempt(), WaitMs: time.Until(deadline).Milliseconds(),
 		})
+		gone = err == nil && len(res.GetMessages()) == 0
 		return err
 	})
+	return gone, err
 }

@@ -134,8 +134,8 @@ func (s *server) Inspect(ctx context.Context, req *eventspb.InspectRequest) (*ev
 func (s *server) Browse(ctx context.Context, req *eventspb.BrowseRequest) (*eventspb.BrowseResponse, error) {
 	return onLeader(s, func(l *leader) (*eventspb.BrowseResponse, error) {
 		if req.GetWaitMs() > 0 {
-			if err := l.await(ctx, req); err != nil {
-				return nil, err
+			if gone, err := l.await(ctx, req); gone || err != nil {
+				return &eventspb.BrowseResponse{}, err
 			}
 		}
 		return l.browse(ctx, req)

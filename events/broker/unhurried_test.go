@@ -22,7 +22,7 @@ func TestACallIsUnhurriedOnlyIfNothingWaitsForIt(t *testing.T) {
 			o.finish(d)
 		}
 		await := func(app string) {
-			if err := o.await(t.Context(), &eventspb.BrowseRequest{Prefix: events.Name(events.KindAsync, app, ""), Id: "ended", WaitMs: 1}); err != nil {
+			if _, err := o.await(t.Context(), &eventspb.BrowseRequest{Prefix: events.Name(events.KindAsync, app, ""), Id: "ended", WaitMs: 1}); err != nil {
 				t.Fatal(err)
 			}
 		}
