@@ -61,6 +61,8 @@ func dataWrites() []write {
 		{"POST ~/tables/{table}/import", "~/tables/typed/import", `{"Item":{"id":{"S":"$N"},"text":{"S":"$LONG"}}}`, "", atStorage},
 		{"POST ~/sources/{kind}/{source}/events", "~/sources/queue/data/events", "$N$HUGE", "", atStorage},
 		{"POST ~/sources/{kind}/{source}/events/batch", "~/sources/stream/data/events/batch", `{"events":[{"text":"$LONG"},{"text":"$LONG"}]}`, "", atStorage},
+		{"POST ~/stores/{store}/{source}/{operation}", "~/stores/table/data/put?key=$N", "$LONG", "", atStorage},
+		{"PUT ~/groups/{group}/map", "~/groups/$N/map", `{"status":"running","last_failure":"$SHORT$SHORT$SHORT$SHORT$SHORT$SHORT$SHORT$SHORT"}`, "", atStorage},
 		{"POST ~/triggers/{trigger}/replay", "", `{"from":"all"}`, "", never},
 		{"POST ~/functions/{name}/invocations", "", "$N$HUGE", asynchronous, atStorage},
 		{"POST ~/functions/{name}/invocations", "~/functions/durable/invocations", `"$N$HUGE"`, asynchronous, atStorage},
@@ -92,7 +94,7 @@ func unrepeated() []string {
 		"POST ~/survey", "POST ~/survey/groups",
 		// These change something that already counts, within a fixed size.
 		"POST ~/sources/{kind}/{source}/receive", "POST ~/sources/{kind}/{source}/settle", "POST ~/backlog/{waiting}/{queue}/redrive",
-		"POST ~/backlog/{waiting}/{queue}/retry",
+		"POST ~/backlog/{waiting}/{queue}/retry", "POST ~/invocations/cancel", "POST ~/invocations/redrive",
 		"POST ~/connections/{connection}/pause", "POST ~/connections/{connection}/resume", "PUT /v1/domains/{domain}/certificate",
 		"sqs ReceiveMessage", "sqs ChangeMessageVisibility", "sqs ChangeMessageVisibilityBatch", "sqs SetQueueAttributes",
 		"s3 PutBucketCors", "s3 CompleteMultipartUpload",
