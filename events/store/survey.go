@@ -256,6 +256,9 @@ func (s *survey) list(res *eventspb.SurveyResponse) {
 				if p.name == s.fromPart && (f.key == s.fromKey || passed(strings.Compare(f.key, s.fromKey), descending)) {
 					continue
 				}
+				if !s.lists(&p, f) {
+					continue
+				}
 				e := p.src.entry(f.key, f.value)
 				e.Place = base64.RawURLEncoding.EncodeToString([]byte(p.name + "\x00" + f.key))
 				if res.More = !page.add(proto.Size(e)); res.More {
@@ -268,22 +271,26 @@ func (s *survey) list(res *eventspb.SurveyResponse) {
 	}
 }
 
-// eachBatch visits a part's entries of the listed stage, a zone at a time, beginning at the request's place. Each batch ascends.
+// lists reports whether an entry of eachBatch belongs in the list.
+func (s *survey) lists(p *part, e found) bool {
+	f := p.src.facts(e.key, e.value)
+	if _, running := slices.BinarySearch(p.leased, seqOfKey(e.key)); running {
+		f.stage = eventspb.Stage_STAGE_RUNNING
+	}
+	return f.stage == s.req.GetStage() && s.selects(f.class) && s.inPeriod(f.acceptedMs)
+}
+
+// eachBatch visits the zones of a part that have entries of the listed stage, beginning at the request's place. Each batch ascends.
 func (s *survey) eachBatch(p *part, descending bool, visit func([]found) bool) {
 	var batch []found
 	if s.req.GetStage() == eventspb.Stage_STAGE_RUNNING {
-		s.eachLeased(p, func(key string, value []byte, f facts) {
-			if s.selects(f.class) {
-				batch = append(batch, found{key, value})
-			}
-		})
+		s.eachLeased(p, func(key string, value []byte, _ facts) { batch = append(batch, found{key, value}) })
 		visit(batch)
 		return
 	}
-	listed := func(c class) bool { return c.stage == s.req.GetStage() && s.selects(c) }
 	wanted := make([]bool, len(p.classes))
 	for i, c := range p.classes {
-		wanted[i] = p.totals[i] > 0 && listed(c)
+		wanted[i] = p.totals[i] > 0 && c.stage == s.req.GetStage() && s.selects(c)
 	}
 	if !slices.Contains(wanted, true) {
 		return
@@ -301,10 +308,7 @@ func (s *survey) eachBatch(p *part, descending bool, visit func([]found) bool) {
 		}
 		batch = batch[:0]
 		p.scan(p.src, i, func(key string, value []byte) bool {
-			_, running := slices.BinarySearch(p.leased, seqOfKey(key))
-			if f := p.src.facts(key, value); !running && listed(f.class) && s.inPeriod(f.acceptedMs) {
-				batch = append(batch, found{key, value})
-			}
+			batch = append(batch, found{key, value})
 			return true
 		})
 		if !visit(batch) {

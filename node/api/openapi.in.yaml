@@ -609,6 +609,11 @@ components:
       in: query
       description: The last sequence number of the previous page.
       schema: {type: integer}
+    brief:
+      name: brief
+      in: query
+      description: If true, each release comes without its versions, canaries and triggers.
+      schema: {type: boolean}
     call.status:
       name: status
       in: query

@@ -1808,7 +1808,10 @@ paths:
   /v1/apps/{app}/releases:
     get:
       operationId: releases
-      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/consistent'}]
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/consistent'}
+        - {$ref: '#/components/parameters/brief'}
       responses:
         "200":
           content:
@@ -3653,6 +3656,11 @@ components:
       description: Fails unless the deletion has begun, so that repeating the request cannot overrule a resumption.
       in: query
       name: begun
+      schema: {type: boolean}
+    brief:
+      description: If true, each release comes without its versions, canaries and triggers.
+      in: query
+      name: brief
       schema: {type: boolean}
     call.status:
       description: Only calls with this status.

@@ -125,6 +125,11 @@ func (c *Client) Functions(ctx context.Context, app string) ([]wire.Function, er
 	return list[wire.Function](ctx, c, appPath(app, "functions"))
 }
 
+// BriefReleases is [Client.Releases] without each release's versions, canaries and triggers.
+func (c *Client) BriefReleases(ctx context.Context, app string) ([]wire.Release, error) {
+	return list[wire.Release](ctx, c, appPath(app, "releases")+"?brief=true")
+}
+
 // DeleteFunctionWithTriggers removes a function and the triggers that run it.
 func (c *Client) DeleteFunctionWithTriggers(ctx context.Context, app, name string) error {
 	return c.fetch(ctx, http.MethodDelete, functionPath(app, name)+cascadeQuery(true), nil, nil, true)

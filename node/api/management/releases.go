@@ -46,7 +46,7 @@ func (s *Releases) Routes() []rest.Route {
 		// creates no release if nothing changes, so repeating it is safe.
 		{Method: "POST", Path: app + "/releases", Action: auth.Deploy, Handle: s.create, In: wire.ReleaseRequest{}, Out: wire.Plan{}},
 		// Releases lists an app's last ten releases, newest first.
-		{Method: "GET", Path: app + "/releases", Action: auth.Read, Handle: s.list, Out: wire.List[wire.Release]{}, Params: "consistent"},
+		{Method: "GET", Path: app + "/releases", Action: auth.Read, Handle: s.list, Out: wire.List[wire.Release]{}, Params: "consistent brief"},
 		// Release describes a release.
 		{Method: "GET", Path: app + "/releases/{release}", Action: auth.Read, Handle: s.get, Out: wire.Release{}, Params: "consistent"},
 		// RollbackApp returns an app to the versions and triggers of an earlier release. It keeps the sources, and pauses
@@ -55,11 +55,11 @@ func (s *Releases) Routes() []rest.Route {
 	}
 }
 
-func releaseView(r *clusterpb.Release) wire.Release {
+// briefRelease leaves out what grows with the size of the app.
+func briefRelease(r *clusterpb.Release) wire.Release {
 	out := wire.Release{
 		App: r.GetApp(), Number: state.ReleaseNumber(r), Created: time.UnixMilli(r.GetCreatedUnixMs()).UTC(),
 		By: r.GetActor().GetDescription(), Commit: r.GetCommit(), Changes: r.GetChanges(),
-		Versions: map[string]uint64{}, Canaries: map[string]string{},
 	}
 	if deploy.RestoresApp(r) {
 		out.Restores = r.GetRestores()
@@ -67,6 +67,12 @@ func releaseView(r *clusterpb.Release) wire.Release {
 	if out.By == "" {
 		out.By = r.GetActor().GetId()
 	}
+	return out
+}
+
+func releaseView(r *clusterpb.Release) wire.Release {
+	out := briefRelease(r)
+	out.Versions, out.Canaries = map[string]uint64{}, map[string]string{}
 	for _, v := range r.GetVersions() {
 		out.Versions[v.GetFunction()] = v.GetVersion()
 		if v.GetOther() != 0 {
@@ -80,10 +86,16 @@ func releaseView(r *clusterpb.Release) wire.Release {
 }
 
 func (s *Releases) list(c *rest.Request) error {
-	view := c.View()
+	q, describe := c.Query(), releaseView
+	if q.Bool("brief") {
+		describe = briefRelease
+	}
+	if q.Err != nil {
+		return q.Err
+	}
 	out := wire.List[wire.Release]{Items: []wire.Release{}}
-	for _, r := range view.Releases(rest.AppOf(c.R)) {
-		out.Items = append(out.Items, releaseView(r))
+	for _, r := range c.View().Releases(rest.AppOf(c.R)) {
+		out.Items = append(out.Items, describe(r))
 	}
 	return c.Reply(http.StatusOK, out)
 }

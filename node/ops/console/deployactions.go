@@ -139,7 +139,7 @@ func planUndo(r *request) (*dialog, error) {
 
 func planRestore(r *request) (*dialog, error) {
 	app, target := r.params.Get("app"), r.params.number("to")
-	all, err := r.api.Releases(r.Context(), app)
+	all, err := r.api.BriefReleases(r.Context(), app)
 	if err != nil {
 		return nil, err
 	}

@@ -37,7 +37,7 @@ func releases(r *request) (*page, error) {
 			continue
 		}
 		a := &appReleases{App: app}
-		load(r, &a.Releases, func(ctx context.Context) ([]wire.Release, error) { return r.api.Releases(ctx, app) })
+		load(r, &a.Releases, func(ctx context.Context) ([]wire.Release, error) { return r.api.BriefReleases(ctx, app) })
 		d.Shown = append(d.Shown, a)
 	}
 	r.loading.Wait()
