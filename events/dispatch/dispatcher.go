@@ -12,7 +12,6 @@ import (
 	"github.com/rs/zerolog"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/backoff"
@@ -77,8 +76,6 @@ func (d *Dispatcher) Busy() bool {
 // Run leases and processes messages until ctx is done. It then cancels running calls,
 // hands their messages back, and returns when nothing is in flight.
 func (d *Dispatcher) Run(ctx context.Context) error {
-	writing, release := withGrace(blob.Patient(ctx))
-	defer release()
 	var jobs workers.Group
 	defer jobs.Wait()
 	defer d.drain()
@@ -105,7 +102,7 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 			n := slotsFor(w)
 			d.slots.acquire(n)
 			h := d.holdings.join(w.Queue)
-			work := d.prepare(writing, w, h)
+			work := d.prepare(w, h)
 			jobs.Go(func() {
 				defer h.leave()
 				defer d.slots.release(n)
@@ -197,11 +194,10 @@ func brokerBackoff(n uint32) time.Duration {
 }
 
 // prepare tells a holding what a leased batch will need, and returns the function that runs and settles the batch.
-// writing outlasts that function's context, or a node that stops would not store the results of finished calls.
-func (d *Dispatcher) prepare(writing context.Context, w *events.Work, h *holding) func(context.Context) {
+func (d *Dispatcher) prepare(w *events.Work, h *holding) func(context.Context) {
 	kind, app, _, _ := events.Split(w.Queue)
 	if kind == events.KindSend {
-		return func(ctx context.Context) { d.sendAll(ctx, writing, app, w, h) }
+		return func(ctx context.Context) { d.sendAll(ctx, app, w, h) }
 	}
 	if kind.Durable() {
 		h.expect(w, durableCall(w.Tasks[0]))
@@ -214,7 +210,7 @@ func (d *Dispatcher) prepare(writing context.Context, w *events.Work, h *holding
 		defer b.end()
 		defer b.room.release()
 		b.callsEnded(b.responseBytes())
-		b.finish(writing)
+		b.finish(ctx)
 	}
 }
 

@@ -40,6 +40,7 @@ type fixture struct {
 	full atomic.Bool
 	*fakeBroker
 	d     *Dispatcher
+	stop  context.CancelFunc
 	rule  *Rule
 	rules map[string]*Rule
 
@@ -174,6 +175,7 @@ func run(t *testing.T, test func(t *testing.T, b *fixture)) {
 		}
 		b.d = d
 		ctx, cancel := context.WithCancel(t.Context())
+		b.stop = cancel
 		ended := make(chan error, 1)
 		go func() { ended <- d.Run(ctx) }()
 		test(t, b)
@@ -484,6 +486,23 @@ func TestStopReleasesMessages(t *testing.T) {
 		left := b.left(asyncF)
 		if len(left) != 1 || left[0].GetAttempt() != 1 || left[0].GetNotBeforeUnixMs() != 0 {
 			t.Errorf("left %v, want it immediately available to another node", left)
+		}
+	})
+}
+
+func TestCallThatOutlastsTheStopGraceIsStillSettled(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
+		b.invoke = func(ctx context.Context, _ *plugins.Call) (*plugins.Result, error) {
+			<-ctx.Done()
+			time.Sleep(2 * stopGrace)
+			return &plugins.Result{}, nil
+		}
+		b.call(t, "r", nil)
+		synctest.Wait()
+		b.stop()
+		time.Sleep(3 * stopGrace)
+		if left := b.left(asyncF); len(left) != 0 {
+			t.Errorf("left %v, which would run again", left)
 		}
 	})
 }

@@ -165,7 +165,10 @@ func (p *fakeBroker) Settle(ctx context.Context, settles ...*eventspb.Settle) er
 	return err
 }
 
-func (p *fakeBroker) Commit(_ context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error) {
+func (p *fakeBroker) Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
 	time.Sleep(p.commitTime)
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -144,7 +144,7 @@ func sendRetry() Retry {
 }
 
 // sendAll processes a batch from a send queue.
-func (d *Dispatcher) sendAll(ctx, writing context.Context, app string, w *events.Work, h *holding) {
+func (d *Dispatcher) sendAll(ctx context.Context, app string, w *events.Work, h *holding) {
 	b := &batch{
 		d: d, holding: h, queue: w.Queue, kind: events.KindSend, tasks: w.Tasks, outcomes: make([]outcome, len(w.Tasks)),
 		rule: &Rule{App: app, Retry: sendRetry()},
@@ -168,7 +168,7 @@ func (d *Dispatcher) sendAll(ctx, writing context.Context, app string, w *events
 		})
 	}
 	sending.Wait()
-	b.finish(writing)
+	b.finish(ctx)
 }
 
 // send sends a message to its URL or receiver, or forwards it if its destination now exists.

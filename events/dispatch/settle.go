@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/covey-dev/covey/cluster/blob"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/backoff"
@@ -25,9 +26,13 @@ func withGrace(ctx context.Context) (_ context.Context, release func()) {
 	}
 }
 
-// finish settles a batch that has run.
+// finish settles a batch that has run. A node that stops still stores the results, or finished calls would run again.
+// Each batch has its own grace, because a call may take longer than that to stop.
 func (b *batch) finish(ctx context.Context) {
-	ctx, write := events.BeginWrite(ctx, b.rule.App)
+	ctx, release := withGrace(ctx)
+	defer release()
+	// The write must end before its context, or the quota would take it for one that may still commit.
+	ctx, write := events.BeginWrite(blob.Patient(ctx), b.rule.App)
 	defer write.End()
 	b.d.settleInGroup(ctx, b.holding, b.queue, b.settlements(ctx), b.tasks[0].GetUnhurried())
 }
