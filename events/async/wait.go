@@ -45,13 +45,18 @@ func (c *Calls) Wait(ctx context.Context, app string, s *Status, limit time.Dura
 	return s, err
 }
 
-// AwaitEnd returns a call's status once it has ended, or once limit has passed or waiting is done. It saves one who only wants
-// the end from reading the status twice. It may return early, as after an error, so [Calls.Wait] must follow for what is left of limit.
+// briefWait bounds the wait that precedes a call's first status. A wait outlasts the loss of a quorum, which only the status reports.
+const briefWait = 500 * time.Millisecond
+
+// AwaitEnd returns a call's status once it has ended, or after a brief part of limit, or once waiting is done. It saves one
+// who wants the end of a quick call from reading the status twice. [Calls.Wait] must follow for what is left of limit.
 func (c *Calls) AwaitEnd(ctx, waiting context.Context, app, id string, limit time.Duration) (_ *Status, left time.Duration, err error) {
 	limit = min(limit, events.MaxWait)
 	began := time.Now()
 	places := searches(app, id)
-	places[0].WaitMs = limit.Milliseconds() + 1
+	places[0].WaitMs = min(limit, briefWait).Milliseconds() + 1
+	waiting, cancel := context.WithTimeout(waiting, 2*briefWait)
+	defer cancel()
 	gone, _ := c.cfg.Store.Await(waiting, places[0]) // after an error, Status asks again
 	var s *Status
 	if gone && len(places) == 1 {
