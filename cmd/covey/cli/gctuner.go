@@ -34,6 +34,7 @@ type gcTuner struct {
 
 	last  uint64 // cumulative bytes allocated at the last sample
 	quiet int    // idle samples since the last busy one
+	busy  uint64 // the rate of the last busy sample, or 0 once the memory is released
 }
 
 func newGCTuner() *gcTuner {
@@ -56,15 +57,19 @@ func (h *gcTuner) step() {
 	h.last = allocated
 	switch {
 	case rate >= busyRate:
-		h.quiet = 0
-		h.percent(percentFor(live, rate))
+		h.quiet, h.busy = 0, rate
 	case rate < quietRate:
 		// Release memory only once per idle period.
 		h.quiet++
 		if h.quiet == quietFor {
+			h.busy = 0
 			h.percent(defaultPercent)
 			h.free()
 		}
+	}
+	// GOGC is relative to the live heap, which may grow at any rate.
+	if h.busy > 0 {
+		h.percent(percentFor(live, h.busy))
 	}
 }
 

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -30,9 +31,21 @@ func TestHeapGrowsUnderLoadAndShrinksAfterIt(t *testing.T) {
 	step(1, 50*mib)         // more load
 	step(quietFor-1, mib/2) // not long enough
 	step(2, mib/2)          // quiet
-	want := []int{100, 0, 400, 400, 100, 0}
-	if diff := cmp.Diff(want, did); diff != "" {
+	want := []int{100, 0, 400, 100, 0}
+	if diff := cmp.Diff(want, slices.Compact(did)); diff != "" {
 		t.Error(diff)
+	}
+}
+
+func TestHeapHeadroomStaysBoundedWhileTheLiveHeapGrowsSlowly(t *testing.T) {
+	t.Parallel()
+	allocated, live, percent := uint64(1<<30), uint64(8<<20), 0
+	h := &gcTuner{read: func() (uint64, uint64) { return allocated, live }, percent: func(p int) int { percent = p; return 0 }}
+	for ; live < maxHeadroom; allocated, live = allocated+2<<20, live+2<<20 {
+		h.step()
+		if headroom := live * uint64(percent) / 100; headroom > maxHeadroom {
+			t.Fatalf("%d MiB above %d MiB", headroom>>20, live>>20)
+		}
 	}
 }
 
