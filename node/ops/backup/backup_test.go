@@ -124,6 +124,17 @@ func TestRetention(t *testing.T) {
 	}
 }
 
+func TestBackupsWithoutSecretsDoNotDisplaceTheLastGoodOne(t *testing.T) {
+	t.Parallel()
+	row := &clusterpb.Backups{Schedule: &clusterpb.BackupSchedule{Destination: "/backups", Keep: 2}, LastGood: &clusterpb.BackupFile{Name: "/backups/1"}}
+	for i := range 5 {
+		row.Files = append(row.Files, &clusterpb.BackupFile{Name: fmt.Sprint(i), Finished: true})
+	}
+	if got := expired(row); !slices.Equal(got, []string{"2", "0"}) {
+		t.Errorf("retention deletes %v", got)
+	}
+}
+
 func TestNextBackup(t *testing.T) {
 	t.Parallel()
 	now := time.UnixMilli(1e12)

@@ -244,7 +244,8 @@ func (s *Scheduler) prune(ctx context.Context, schedule *clusterpb.BackupSchedul
 }
 
 // expired returns the names of the files to delete. Backups that skipped data never displace a
-// complete one: they count by themselves, and stay only until there is a newer complete one.
+// complete one: they count by themselves, and stay only until there is a newer complete one. The last good
+// backup outlasts those that cannot restore the sealed values.
 func expired(row *clusterpb.Backups) (names []string) {
 	var complete, incomplete uint32
 	for _, f := range slices.Backward(row.GetFiles()) {
@@ -256,7 +257,7 @@ func expired(row *clusterpb.Backups) (names []string) {
 			incomplete++
 			keep = complete == 0 && incomplete <= row.GetSchedule().GetKeep()
 		}
-		if !keep {
+		if !keep && locate(row.GetSchedule().GetDestination(), f.GetName()) != row.GetLastGood().GetName() {
 			names = append(names, f.GetName())
 		}
 	}
