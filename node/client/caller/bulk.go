@@ -42,7 +42,7 @@ func (f *Function[In, Out]) SubmitAll(ctx context.Context, calls []Submission[In
 	for i, call := range calls {
 		input, err := json.Marshal(call.Input)
 		all[i] = encoded{input, optionsOf(opts, call.Options)}
-		if err = errors.Join(err, all[i].async.Validate()); err != nil {
+		if err = errors.Join(err, all[i].validate()); err != nil {
 			return receipts, f.wrap("submit", fmt.Errorf("call %d: %w", i, err))
 		}
 	}

@@ -113,7 +113,7 @@ func encode(in any, opts []Option) (input []byte, o options, err error) {
 	if input, err = json.Marshal(in); err != nil {
 		return nil, o, fmt.Errorf("encode input: %w", err)
 	}
-	return input, o, o.async.Validate()
+	return input, o, o.validate()
 }
 
 // decode turns an empty output into the zero value.

@@ -122,6 +122,27 @@ func TestAMergedCallKeepsItsOptionsAndItsError(t *testing.T) {
 	})
 }
 
+func TestAMergedCallHasTheKeysThatItWouldHaveAlone(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		var got wire.Submission
+		n := &slowNode{merged: func(w http.ResponseWriter, in wire.Submissions) {
+			got = in.Calls[0]
+			_, _ = io.WriteString(w, "{}")
+		}}
+		f, calls := functionOn(t, n.serve), []Submission[int]{{Input: 1}}
+		if _, err := f.SubmitAll(t.Context(), calls, WithDedup("order 7 "), WithKey("\tann")); err != nil || got.Dedup != "order 7" || got.RoutingKey != "ann" {
+			t.Errorf("got %+v: %v", got, err)
+		}
+		for _, option := range []Option{WithDedup("a\nb"), WithKey("a\nb")} {
+			_, alone := f.Submit(t.Context(), 1, option)
+			_, merged := f.SubmitAll(t.Context(), calls, option)
+			if !errors.Is(alone, ErrInvalid) || !errors.Is(merged, ErrInvalid) {
+				t.Errorf("a key with a line break: %v alone, and %v with others", alone, merged)
+			}
+		}
+	})
+}
+
 func TestACallerWhoGivesUpLeavesTheOthersAlone(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		n := &slowNode{takes: time.Second}

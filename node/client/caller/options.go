@@ -1,6 +1,8 @@
 package caller
 
 import (
+	"fmt"
+	"strings"
 	"time"
 
 	"github.com/covey-dev/covey/node/client"
@@ -33,7 +35,19 @@ func optionsOf(lists ...[]Option) (o options) {
 			opt(&o)
 		}
 	}
+	// A lone call has its keys in headers, which lose outer white space. A merged call must have the same keys.
+	o.key, o.async.Key = strings.Trim(o.key, " \t"), strings.Trim(o.async.Key, " \t")
 	return o
+}
+
+// validate refuses the options of a submission that could not be sent both alone and merged with others.
+func (o *options) validate() error {
+	for _, key := range [...]string{o.key, o.async.Key} {
+		if strings.ContainsFunc(key, func(r rune) bool { return r < ' ' && r != '\t' || r == 0x7f }) {
+			return fmt.Errorf("%w: the key %.80q must have no control characters", ErrInvalid, key)
+		}
+	}
+	return o.async.Validate()
 }
 
 // WithDelay postpones a submitted call or a message by d, which may be up to 366 days, or seven for a version by its number.
