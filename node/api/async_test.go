@@ -166,6 +166,9 @@ func TestInvalidOptionsAreRefusedByName(t *testing.T) {
 		{"?async=true", wire.HeaderReplace, "yes", "true or false"},
 		{"?async=true", wire.HeaderDelay, "-1", "366 days"},
 		{"?async=true", wire.HeaderDelay, "9223372036854775807", "366 days"},
+		{"?async=true", wire.HeaderMoreAttributes, "a=%zz", "as in a URL's query"},
+		{"?async=true", wire.HeaderMoreAttributes, "a=b%0Ac", "not valid in a header"},
+		{"", wire.HeaderDelay, "1000", "needs an asynchronous call"},
 		{"", wire.HeaderGroup, "acme", "needs an asynchronous call"},
 		{"", wire.HeaderOrderKey, "doc", "needs an asynchronous call"},
 	} {

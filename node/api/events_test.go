@@ -103,6 +103,33 @@ const (
 	waitPath  = "/v1/apps/default/backlog/queue/orders"
 )
 
+func TestMessageTakesTheHeadersOfACall(t *testing.T) {
+	t.Parallel()
+	s, n, _ := newEventServer(t)
+	send := func(text string, header ...string) wire.Published {
+		return into[wire.List[wire.Published]](t, do(s, "POST", ordersPath+"/events", n.invoker, text, header...), http.StatusAccepted).Items[0]
+	}
+	send("first", wire.HeaderIdempotencyKey, "a")
+	if again := send("again", wire.HeaderIdempotencyKey, "a"); !again.Duplicate {
+		t.Errorf("the same key gave %+v", again)
+	}
+	send("later", wire.HeaderDelay, "3600000")
+	send("old", wire.HeaderIdempotencyKey, "b", wire.HeaderReplace, "true")
+	send("new", wire.HeaderIdempotencyKey, "b", wire.HeaderReplace, "true")
+	var got []string
+	for _, m := range into[wire.List[wire.Received]](t, do(s, "POST", ordersPath+"/receive", n.invoker, `{"max":10}`), http.StatusOK).Items {
+		got = append(got, m.Text)
+	}
+	if text := strings.Join(got, " "); text != "first new" {
+		t.Errorf("received %s", text)
+	}
+	const event = `{"specversion":"1.0","id":"1","source":"s","type":"t"}`
+	w := do(s, "POST", ordersPath+"/events", n.invoker, "["+event+","+event+"]", "Content-Type", "application/cloudevents-batch+json", wire.HeaderIdempotencyKey, "c")
+	if w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), "names one event") {
+		t.Errorf("two events with one key: %d %s", w.Code, w.Body)
+	}
+}
+
 func TestMessagesAreSentReceivedAndSettled(t *testing.T) {
 	t.Parallel()
 	s, n, _ := newEventServer(t)

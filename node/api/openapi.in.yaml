@@ -29,6 +29,7 @@ paths:
       - $ref: '#/components/parameters/X-Covey-Timeout-Ms'
       - $ref: '#/components/parameters/X-Covey-Log'
       - $ref: '#/components/parameters/X-Covey-Key'
+      - $ref: '#/components/parameters/X-Covey-More-Attributes'
       - $ref: '#/components/parameters/X-Covey-Resend'
       - $ref: '#/components/parameters/X-Covey-Async'
       - $ref: '#/components/parameters/X-Covey-Execution'
@@ -77,6 +78,7 @@ paths:
       - $ref: '#/components/parameters/X-Covey-Timeout-Ms'
       - $ref: '#/components/parameters/X-Covey-Log'
       - $ref: '#/components/parameters/X-Covey-Key'
+      - $ref: '#/components/parameters/X-Covey-More-Attributes'
       - $ref: '#/components/parameters/X-Covey-Resend'
       - $ref: '#/components/parameters/X-Covey-Async'
       - $ref: '#/components/parameters/X-Covey-Execution'
@@ -360,7 +362,7 @@ components:
     Idempotency-Key:
       name: Idempotency-Key
       in: header
-      description: Deduplicates asynchronous calls with the same key for ten minutes.
+      description: Deduplicates asynchronous calls or events with the same key for ten minutes.
       schema: {type: string}
     If-Match:
       name: If-Match
@@ -377,10 +379,15 @@ components:
       in: header
       description: With true, the request may open a guarded route, or change a setting in a way that deletes data. Otherwise that fails with 409, and the error has a risk.
       schema: {type: boolean}
+    X-Covey-More-Attributes:
+      name: X-Covey-More-Attributes
+      in: header
+      description: The call's attributes, encoded as a URL's query, such as user_id=7&plan=pro. A header X-Covey-Attribute-NAME sets one attribute.
+      schema: {type: string}
     X-Covey-Delay-Ms:
       name: X-Covey-Delay-Ms
       in: header
-      description: Postpones an asynchronous call by so many milliseconds. The limit is 366 days, or seven if the call names a version by number.
+      description: Postpones an asynchronous call or a queue's message by so many milliseconds. The limit is 366 days, or seven if the call names a version by number.
       schema: {type: integer}
     X-Covey-Group:
       name: X-Covey-Group
@@ -402,7 +409,7 @@ components:
     X-Covey-Replace:
       name: X-Covey-Replace
       in: header
-      description: With true, an asynchronous call takes the place of the waiting one with its Idempotency-Key. If none waits, the call is added.
+      description: With true, an asynchronous call or a queue's message takes the place of the waiting one with its Idempotency-Key. If none waits, it is added.
       schema: {type: boolean}
     X-Covey-Once:
       name: X-Covey-Once

@@ -1167,6 +1167,7 @@ paths:
         - {$ref: '#/components/parameters/X-Covey-Timeout-Ms'}
         - {$ref: '#/components/parameters/X-Covey-Log'}
         - {$ref: '#/components/parameters/X-Covey-Key'}
+        - {$ref: '#/components/parameters/X-Covey-More-Attributes'}
         - {$ref: '#/components/parameters/X-Covey-Resend'}
         - {$ref: '#/components/parameters/X-Covey-Async'}
         - {$ref: '#/components/parameters/X-Covey-Execution'}
@@ -2065,9 +2066,12 @@ paths:
         - {$ref: '#/components/parameters/path.kind'}
         - {in: path, name: source, required: true, schema: {type: string}}
         - {$ref: '#/components/parameters/delay'}
+        - {$ref: '#/components/parameters/Idempotency-Key'}
+        - {$ref: '#/components/parameters/X-Covey-Delay-Ms'}
         - {$ref: '#/components/parameters/X-Covey-Key'}
         - {$ref: '#/components/parameters/X-Covey-Group'}
         - {$ref: '#/components/parameters/X-Covey-Priority'}
+        - {$ref: '#/components/parameters/X-Covey-Replace'}
         - {$ref: '#/components/parameters/X-Covey-Request-Id'}
         - {$ref: '#/components/parameters/traceparent'}
       requestBody: {content: {'*/*': {schema: {}}}}
@@ -2981,6 +2985,7 @@ paths:
         - {$ref: '#/components/parameters/X-Covey-Timeout-Ms'}
         - {$ref: '#/components/parameters/X-Covey-Log'}
         - {$ref: '#/components/parameters/X-Covey-Key'}
+        - {$ref: '#/components/parameters/X-Covey-More-Attributes'}
         - {$ref: '#/components/parameters/X-Covey-Resend'}
         - {$ref: '#/components/parameters/X-Covey-Async'}
         - {$ref: '#/components/parameters/X-Covey-Execution'}
@@ -3526,7 +3531,7 @@ paths:
 components:
   parameters:
     Idempotency-Key:
-      description: Deduplicates asynchronous calls with the same key for ten minutes.
+      description: Deduplicates asynchronous calls or events with the same key for ten minutes.
       in: header
       name: Idempotency-Key
       schema: {type: string}
@@ -3567,7 +3572,7 @@ components:
       name: X-Covey-Confirm
       schema: {type: boolean}
     X-Covey-Delay-Ms:
-      description: Postpones an asynchronous call by so many milliseconds. The limit is 366 days, or seven if the call names a version by number.
+      description: Postpones an asynchronous call or a queue's message by so many milliseconds. The limit is 366 days, or seven if the call names a version by number.
       in: header
       name: X-Covey-Delay-Ms
       schema: {type: integer}
@@ -3591,6 +3596,11 @@ components:
       in: header
       name: X-Covey-Log
       schema: {enum: [tail], type: string}
+    X-Covey-More-Attributes:
+      description: The call's attributes, encoded as a URL's query, such as user_id=7&plan=pro. A header X-Covey-Attribute-NAME sets one attribute.
+      in: header
+      name: X-Covey-More-Attributes
+      schema: {type: string}
     X-Covey-Once:
       description: With true, a queued asynchronous call gets one attempt, which must begin within a minute. It leaves no dead letter.
       in: header
@@ -3607,7 +3617,7 @@ components:
       name: X-Covey-Priority
       schema: {enum: [high, normal, low], type: string}
     X-Covey-Replace:
-      description: With true, an asynchronous call takes the place of the waiting one with its Idempotency-Key. If none waits, the call is added.
+      description: With true, an asynchronous call or a queue's message takes the place of the waiting one with its Idempotency-Key. If none waits, it is added.
       in: header
       name: X-Covey-Replace
       schema: {type: boolean}

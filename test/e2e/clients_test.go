@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -130,6 +131,8 @@ func conformOptions(u sdkUser) {
 	for name, key := range map[string]string{"plain": "Zoë", "user_id": "7", "odd-key": " a\r\nX-Covey-Group: b"} {
 		u.want(op("wait", u.submit(fields{"attribute": name}, fields{"attributes": fields{name: "Zoë"}, "key": key})), "Zoë")
 	}
+	tooLargeToMerge := fields{"attribute": "app.user_id", "text": strings.Repeat("x", 2*wire.MaxSubmittedBody)}
+	u.want(op("wait", u.submit(tooLargeToMerge, fields{"attributes": fields{"app.user_id": " a&b=+ü "}})), " a&b=+ü ")
 	for _, attributes := range []fields{{"userId": "7"}, {"lines": "a\nb"}} {
 		u.fails(op("submit_all", "task", []any{1}).with(fields{"attributes": attributes}), "InvalidRequest")
 		if !u.is("/inside-") { // a function's own call needs no headers

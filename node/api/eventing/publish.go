@@ -74,7 +74,7 @@ func (s *Messages) Routes() []rest.Route {
 		// are deduplicated for ten minutes. A full source answers 429.
 		{
 			Method: "POST", Path: source + "/events", Action: auth.Invoke, Handle: s.publishOne,
-			In: rest.Media("*/*"), Out: wire.List[wire.Published]{}, Status: 202, Params: "delay X-Covey-Key X-Covey-Group X-Covey-Priority X-Covey-Request-Id traceparent",
+			In: rest.Media("*/*"), Out: wire.List[wire.Published]{}, Status: 202, Params: "delay Idempotency-Key X-Covey-Delay-Ms X-Covey-Key X-Covey-Group X-Covey-Priority X-Covey-Replace X-Covey-Request-Id traceparent",
 		},
 		// Publish publishes several events atomically. On success they are durable on a majority of voters. A full source
 		// answers 429.
@@ -154,13 +154,17 @@ func (s *Messages) publishOne(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	if given.Replace {
-		return rest.BadRequest(wire.HeaderReplace + " is for calls; to replace a message, send it to …/events/batch with dedup and replace")
+	if given.Dedup != "" && len(out) > 1 {
+		return rest.BadRequest(wire.HeaderIdempotencyKey + " names one event; send several to …/events/batch, each with its dedup")
+	}
+	if rest.Header(c.R, wire.HeaderDelay) != "" {
+		delay = time.Duration(given.DelayMS) * time.Millisecond // ApplyToEvent checks its range
 	}
 	for i := range out {
 		e := &out[i]
-		key := cmp.Or(given.OrderKey, rest.Header(c.R, wire.HeaderKey), e.Key)
-		if err := submission.ApplyToEvent(e, wire.CallOptions{Group: given.Group, Priority: given.Priority, OrderKey: key}); err != nil {
+		options := given
+		options.OrderKey = cmp.Or(given.OrderKey, rest.Header(c.R, wire.HeaderKey), e.Key)
+		if err := submission.ApplyToEvent(e, options); err != nil {
 			return err
 		}
 		e.Delay = delay

@@ -5,14 +5,18 @@ package submission
 
 import (
 	"fmt"
+	"maps"
 	"net/http"
+	"net/url"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/httptext"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -32,6 +36,28 @@ func FromHeaders(r *http.Request) (o wire.CallOptions, err error) {
 	return o, err
 }
 
+// Attributes returns the attributes that a call's sender has put in its headers, or nil.
+func Attributes(r *http.Request) (map[string]string, error) {
+	all := rest.Attributes(r)
+	encoded := rest.Header(r, wire.HeaderMoreAttributes)
+	if encoded == "" {
+		return all, nil
+	}
+	query, err := url.ParseQuery(encoded)
+	if err != nil {
+		return nil, invalid("%s must have names and values as in a URL's query", wire.HeaderMoreAttributes)
+	}
+	more := make(map[string]string, len(query))
+	for name, values := range query {
+		more[name] = httptext.UTF8(strings.Join(values, ", "))
+	}
+	if more, err = headerAttributes(more); err != nil {
+		return nil, err
+	}
+	maps.Copy(more, all)
+	return more, nil
+}
+
 // Flag parses the value of an option that is true or false. Empty means false.
 func Flag(name, value string) (bool, error) {
 	if value != "" && value != "true" && value != "false" {
@@ -42,7 +68,7 @@ func Flag(name, value string) (bool, error) {
 
 // RefuseOptions returns an error if the request for a synchronous call has a header that only an asynchronous one can honor.
 func RefuseOptions(r *http.Request) error {
-	for _, name := range [...]string{wire.HeaderOutput, wire.HeaderGroup, wire.HeaderPriority, wire.HeaderOrderKey, wire.HeaderReplace} {
+	for _, name := range [...]string{wire.HeaderOutput, wire.HeaderDelay, wire.HeaderGroup, wire.HeaderPriority, wire.HeaderOrderKey, wire.HeaderReplace} {
 		if rest.Header(r, name) != "" {
 			return invalid("%s needs an asynchronous call", name)
 		}

@@ -64,6 +64,9 @@ const (
 	// HeaderAttributePrefix starts the name of a header that becomes an attribute
 	// of the call: "X-Covey-Attribute-Width: 200" is the attribute "width".
 	HeaderAttributePrefix = "X-Covey-Attribute-"
+	// HeaderMoreAttributes has more attributes of a call, encoded as a URL's query: "user_id=7&app.plan=pro".
+	// It is for names that proxies do not pass on in a header's name.
+	HeaderMoreAttributes = "X-Covey-More-Attributes"
 	// HeaderIndex is the control log index that a management response reflects.
 	HeaderIndex = "X-Covey-Index"
 )

@@ -19,7 +19,6 @@ const optionHeaders = new Map([
 	['covey-dedup', 'Idempotency-Key'], ['covey-replace', 'X-Covey-Replace'], ['covey-delay', 'X-Covey-Delay-Ms'],
 ]);
 // What a header carries unchanged.
-const headerName = /^[a-z0-9-]+$/;
 const headerValue = /^(?! )[^\p{Cc}\p{Cs}]*(?<! )$/u;
 /** @type {Record<string, string>} */
 const none = Object.freeze({});
@@ -182,12 +181,20 @@ class Operation {
 
 	/** @returns {Promise<string>} */
 	async submitAlone() {
-		const options = Object.entries(this.options);
-		if (Object.keys(this.attributes).every((name) => headerName.test(name)) && options.every(([, value]) => headerValue.test(value))) {
-			const headers = Object.fromEntries(options.map(([name, value]) => [optionHeaders.get(name) ?? `X-Covey-Attribute-${name}`, value]));
+		/** @type {Record<string, string>} */
+		const headers = {};
+		for (const [name, header] of optionHeaders) {
+			if (name in this.options) {
+				headers[header] = this.options[name];
+			}
+		}
+		if (Object.values(headers).every((value) => headerValue.test(value))) {
+			if (this.attributes !== none) {
+				headers['X-Covey-More-Attributes'] = new URLSearchParams(this.attributes).toString();
+			}
 			return JSON.parse((await this.call({ ...headers, 'X-Covey-Async': 'true' }, { repeat: 'safe' })).body.toString()).id;
 		}
-		// The request for many calls is JSON, which holds any key. Some proxies also drop headers with underscores.
+		// The request for many calls is JSON, which holds any key.
 		const [outcome] = await this.submitTogether([this]);
 		if (outcome instanceof Error) {
 			throw outcome;

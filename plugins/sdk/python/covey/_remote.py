@@ -31,7 +31,7 @@ _HEADERS = {
     "covey-delay": "X-Covey-Delay-Ms",
 }
 # What a header carries unchanged.
-_HEADER_NAME, _HEADER_VALUE = re.compile(r"[a-z0-9-]+"), re.compile(r"(?! )[^\x00-\x1f\x7f\ud800-\udfff]*(?<! )")
+_HEADER_VALUE = re.compile(r"(?! )[^\x00-\x1f\x7f\ud800-\udfff]*(?<! )")
 
 
 class Remote:
@@ -131,11 +131,13 @@ class _Operation:
         return Reply(response.body, response.headers.get("content-type", ""))
 
     async def submit_alone(self) -> str:
-        if all(map(_HEADER_NAME.fullmatch, self.attributes)) and all(map(_HEADER_VALUE.fullmatch, self.options.values())):
-            headers = {_HEADERS.get(name, "X-Covey-Attribute-" + name): value for name, value in self.options.items()}
+        headers = {header: self.options[name] for name, header in _HEADERS.items() if name in self.options}
+        if all(map(_HEADER_VALUE.fullmatch, headers.values())):
+            if self.attributes:
+                headers["X-Covey-More-Attributes"] = urlencode(self.attributes)
             response = await self._perform(self._call_request({**headers, "X-Covey-Async": "true"}, "safe", QUICK, "quick"))
             return json.loads(response.body)["id"]
-        # The request for many calls is JSON, which holds any key. Some proxies also drop headers with underscores.
+        # The request for many calls is JSON, which holds any key.
         (outcome,) = await self.submit_together([self])
         if isinstance(outcome, Error):
             raise outcome
