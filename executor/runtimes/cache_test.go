@@ -49,6 +49,25 @@ func TestIntegrationLocalRunsReuseOnlyWhatHasTheSameInputs(t *testing.T) {
 	}
 }
 
+func TestIntegrationLocalRunsDoWithoutACacheThatInstancesCannotSee(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	cfg := newPool(t, map[string]fs.FS{"v1": fstest.MapFS{"main": {Data: []byte("1")}}}).cfg
+	cache, err := os.MkdirTemp("/var/tmp", "covey-test-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer os.RemoveAll(cache)
+	cfg.CacheDir, cfg.DataDir = cache, t.TempDir()
+	p, stop := runPool(t, cfg)
+	defer stop()
+	dir, release, err := p.Unpack(t.Context(), Function{Digest: "v1"})
+	if err != nil || strings.HasPrefix(dir, cache) {
+		t.Fatalf("got %s, %v", dir, err)
+	}
+	release()
+}
+
 func TestAnotherInterpreterGetsOtherBytecode(t *testing.T) {
 	t.Parallel()
 	dir := testenv.Tree(t, map[string]string{"a/python3": "1", "b/python3": "2"})

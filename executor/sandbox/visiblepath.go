@@ -35,6 +35,17 @@ func CheckVisiblePath(path string, private ...string) error {
 	return nil
 }
 
+// CheckReadPath returns an error if instances have a directory of their own where the machine has path,
+// so that path cannot be among Spec.ReadPaths.
+func CheckReadPath(path string) error {
+	for _, own := range []string{"/var/tmp", TaskDir, CacheDir, OptDir, RuntimeDir, SecretsDir, BaseDir} {
+		if within(path, own) {
+			return fmt.Errorf("functions cannot see %s, because each has a %s of its own", path, own)
+		}
+	}
+	return nil
+}
+
 // resolve returns a path without symlinks, as far as it exists.
 func resolve(path string) string {
 	if path == "" {
