@@ -65,6 +65,8 @@ type leader struct {
 	turns    turns
 	upcoming upcoming
 	watchers watchers
+	// counts passes the surveys that are still counting to finishCounts.
+	counts chan *eventspb.SurveyRequest
 	// recovered is closed once the nodes have reported their leases from earlier terms.
 	recovered chan struct{}
 	// confirmed is a recent time, on the replicated clock, at which a quorum still followed this leader.
@@ -77,6 +79,7 @@ func newLeader(cfg leaderConfig, m *store.Store, p proposer) *leader {
 	l.deletions = newNotifier()
 	l.drained = newNotifier()
 	l.timers.armed = make(chan struct{}, 1)
+	l.counts = make(chan *eventspb.SurveyRequest, maxPendingCounts)
 	l.leases = newLeaseManager(l)
 	l.fanout = newFanout(l)
 	return l
@@ -90,6 +93,7 @@ func (l *leader) run(ctx context.Context) {
 	tasks.Go(func() { l.fanout.run(ctx) })
 	tasks.Go(func() { l.maintain(ctx) })
 	tasks.Go(func() { l.fireTimers(ctx) })
+	tasks.Go(func() { l.finishCounts(ctx) })
 	resume := sync.OnceFunc(func() {
 		l.leases.post(l.leases.finishRecovery)
 		close(l.recovered)

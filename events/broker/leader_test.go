@@ -2,10 +2,12 @@ package broker
 
 import (
 	"context"
+	"fmt"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -59,6 +61,48 @@ func TestNewLeaderShowsARunningJobAsRunning(t *testing.T) {
 			}
 		})
 		asking.Wait()
+	})
+}
+
+func TestLeaderFinishesAFirstCountByItself(t *testing.T) {
+	t.Parallel()
+	testenv.FakeTime(t, func(t *testing.T) {
+		const queue, backlog = "async/app/f", 25_000 // three steps, so two requests alone would not be enough
+		m, err := store.Open(filepath.Join(t.TempDir(), "events"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer m.Close()
+		disk := &diskProposer{store: m}
+		l := newLeader(leaderConfig{
+			policy: func(string) events.Policy { return events.Policy{} },
+			wall:   clock.System{}, clock: replicatedClock{at: time.Now()}, log: zerolog.Nop(), counters: newCounters(), term: 1,
+			recover: func(context.Context, adoptFunc, func()) bool { return true },
+		}, m, disk)
+		disk.onApplied = l.onApplied
+		ctx, stop := context.WithCancel(t.Context())
+		var running sync.WaitGroup
+		defer running.Wait()
+		defer stop()
+		running.Go(func() { l.run(ctx) })
+		for batch := range backlog / 500 {
+			txn := &eventspb.Txn{}
+			for i := range 500 {
+				txn.Appends = append(txn.Appends, &eventspb.Append{Queue: queue, Message: events.Encode(&eventspb.Message{Id: fmt.Sprint(batch, "-", i)})})
+			}
+			if _, err := l.commit(ctx, []*eventspb.Txn{txn}); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		req := &eventspb.SurveyRequest{Queues: []string{queue}}
+		if got, err := l.survey(ctx, req); !got.GetCounting() {
+			t.Fatalf("the first survey returned %v, %v", got, err)
+		}
+		synctest.Wait()
+		if got, err := l.survey(ctx, req); err != nil || got.GetCounting() || got.GetCounts()[eventspb.Stage_STAGE_READY] != backlog {
+			t.Errorf("the second survey returned %v, %v", got, err)
+		}
 	})
 }
 

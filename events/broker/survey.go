@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -10,6 +11,13 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/errdefs"
+)
+
+const (
+	// maxPendingCounts limits the surveys that wait for finishCounts. A further one joins them when its caller asks again.
+	maxPendingCounts = 16
+	// maxCountTime ends a count that cannot keep up with the writes.
+	maxCountTime = time.Minute
 )
 
 // Survey counts messages and results by stage and cause, and lists a page of them.
@@ -84,6 +92,13 @@ func (l *leader) survey(ctx context.Context, req *eventspb.SurveyRequest) (*even
 	if err != nil {
 		return nil, err
 	}
+	if res.GetCounting() {
+		select {
+		case l.counts <- &eventspb.SurveyRequest{Queues: req.GetQueues(), Results: req.GetResults(), Group: req.GetGroup()}:
+		default:
+		}
+		return res, nil
+	}
 	err = l.leases.do(ctx, func() {
 		for _, e := range res.GetEntries() {
 			if e.GetMessage() != nil {
@@ -95,6 +110,29 @@ func (l *leader) survey(ctx context.Context, req *eventspb.SurveyRequest) (*even
 		return nil, err // the posted function may still write res
 	}
 	return res, nil
+}
+
+// finishCounts reads the rest of a large backlog after its first survey, so that no request waits for that. It returns when ctx is done.
+func (l *leader) finishCounts(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case req := <-l.counts:
+			l.finishCount(ctx, req)
+		}
+	}
+}
+
+func (l *leader) finishCount(ctx context.Context, req *eventspb.SurveyRequest) {
+	ctx, cancel := context.WithTimeout(ctx, maxCountTime)
+	defer cancel()
+	for ctx.Err() == nil {
+		res, err := l.store.Survey(req, l.cfg.clock.Now().UnixMilli(), nil)
+		if err != nil || !res.GetCounting() { // the next request meets the same error, and returns it
+			return
+		}
+	}
 }
 
 func (l *leader) listGroups(ctx context.Context, req *eventspb.ListGroupsRequest) (*eventspb.ListGroupsResponse, error) {

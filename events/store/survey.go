@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// surveyStep is how many entries one read adds to the zone maps, so that it does not keep old pages of the file for long.
-	// A request takes up to surveySteps of them.
-	surveyStep, surveySteps = 50_000, 8
+	// surveyStep is how many entries one read adds to the zone maps. Other surveys wait for that read, and it keeps old pages of the file.
+	// A request takes up to surveySteps of them to catch up with writes, but only one to fill new maps.
+	surveyStep, surveySteps = 10_000, 40
 	// maxCauses is how many causes a survey names.
 	maxCauses = 20
 	// resultsPart names the results in a place. It sorts after the names of queues.
@@ -26,8 +26,8 @@ const (
 )
 
 // Survey counts the messages and results that a request selects, and lists a page of them. leased has the sorted sequence
-// numbers of the running messages, by queue. The first surveys read every entry once. Later ones read their page, and the
-// neighbours of the entries that have changed.
+// numbers of the running messages, by queue. The first surveys read every entry once, a step each, and until then only respond
+// that they are counting. Later ones read their page, and the neighbours of the entries that have changed.
 func (st *Store) Survey(req *eventspb.SurveyRequest, nowMs int64, leased map[string][]uint64) (*eventspb.SurveyResponse, error) {
 	res, _, err := st.survey(req, nowMs, leased)
 	return res, err
@@ -41,24 +41,33 @@ func (st *Store) survey(req *eventspb.SurveyRequest, nowMs int64, leased map[str
 		return nil, 0, fmt.Errorf("%w: %.100q is not a place in a list", events.ErrInvalid, req.GetFrom())
 	}
 	s.fromPart, s.fromKey, _ = strings.Cut(string(place), "\x00")
-	st.zones.surveying.Lock()
-	defer st.zones.surveying.Unlock()
 	for range surveySteps {
-		st.zones.catchUp(nowMs)
-		err := st.read(func(v *view) {
-			if s.v = v; s.prepare(&st.zones) {
-				res = s.count()
-				s.list(res)
-			}
-		})
-		if err != nil {
-			st.zones.reset() // a step may have ended halfway
-		}
-		if err != nil || res != nil {
+		if res, err := s.step(st); err != nil || res != nil {
 			return res, s.reads, err
+		}
+		filling := slices.ContainsFunc(s.parts, func(p part) bool { return p.filling })
+		if filling && s.reads >= surveyStep {
+			break
 		}
 	}
 	return &eventspb.SurveyResponse{Counting: true}, s.reads, nil
+}
+
+// step updates the survey's maps within one read. It returns nil if they need more.
+func (s *survey) step(st *Store) (res *eventspb.SurveyResponse, _ error) {
+	st.zones.surveying.Lock()
+	defer st.zones.surveying.Unlock()
+	st.zones.catchUp(s.nowMs)
+	err := st.read(func(v *view) {
+		if s.v = v; s.prepare(&st.zones) {
+			res = s.count()
+			s.list(res)
+		}
+	})
+	if err != nil {
+		st.zones.reset() // the step may have ended halfway
+	}
+	return res, err
 }
 
 // survey answers one request.
@@ -83,6 +92,8 @@ type part struct {
 	list    uint64
 	leased  []uint64
 	letters bool
+	// filling means that its map has yet to read some entries for the first time.
+	filling bool
 }
 
 // prepare finds the parts, and reports whether their maps are up to date.
@@ -103,7 +114,10 @@ func (s *survey) prepare(zones *zoneMaps) (ready bool) {
 	add := func(r keyRange, p part) {
 		var isNew bool
 		p.zoneMap, isNew = zones.open(r, s.group, s.nowMs)
-		ready = !isNew && p.refresh(p.src, s.nowMs, &budget) && ready
+		current := !isNew && p.refresh(p.src, s.nowMs, &budget)
+		p.filled = p.filled || current
+		p.filling = !p.filled
+		ready = ready && current
 		s.parts = append(s.parts, p)
 	}
 	for _, name := range queues {

@@ -159,6 +159,33 @@ func TestSurveyReadsOnlyItsPageAndWhatHasChanged(t *testing.T) {
 	}
 }
 
+func TestFirstSurveysReadOneStepEachAndLaterOnesCatchUp(t *testing.T) {
+	t.Parallel()
+	l := newFixture(t)
+	const backlog = 2*surveyStep + 500
+	add := func(prefix string) {
+		for batch := range backlog / 500 {
+			txn := &eventspb.Txn{}
+			for i := range 500 {
+				txn.Appends = append(txn.Appends, to(callQueue, fmt.Sprint(prefix, batch, "-", i)))
+			}
+			l.do(txn)
+		}
+	}
+	add("a")
+	req := &eventspb.SurveyRequest{Queues: []string{callQueue}}
+	for _, counting := range []bool{true, true, false} {
+		res, reads, err := l.survey(req, l.ms, nil)
+		if err != nil || res.GetCounting() != counting || reads > surveyStep+zoneSize {
+			t.Fatalf("it read %d entries, and returned %v, %v", reads, res, err)
+		}
+	}
+	add("b")
+	if counts, _ := l.surveyAll(req, nil); counts[eventspb.Stage_STAGE_READY] != 2*backlog {
+		t.Errorf("it counted %v", counts)
+	}
+}
+
 func TestFailedCallCountsOnceWithOrWithoutItsDeadLetter(t *testing.T) {
 	t.Parallel()
 	l := newFixture(t)

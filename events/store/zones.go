@@ -71,6 +71,7 @@ type zoneMap struct {
 	numbers map[class]int32
 	totals  []int // by class
 	usedMs  int64
+	filled  bool // it has been up to date at least once
 
 	noted []touch // guarded by zoneMaps.mu
 }
