@@ -1318,7 +1318,10 @@ type StaticFiles struct {
 	// The file that is served for a missing one. Empty means 404.
 	Fallback string `protobuf:"bytes,4,opt,name=fallback,proto3" json:"fallback,omitempty"`
 	// How long clients may cache a file without revalidating it.
-	MaxAgeMs      uint64 `protobuf:"varint,5,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"`
+	MaxAgeMs uint64 `protobuf:"varint,5,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"`
+	// The route withholds the files of dir that look private, even without VersionConfig.screened. A node sets it when the
+	// route makes dir public.
+	Screened      bool `protobuf:"varint,6,opt,name=screened,proto3" json:"screened,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1386,6 +1389,13 @@ func (x *StaticFiles) GetMaxAgeMs() uint64 {
 		return x.MaxAgeMs
 	}
 	return 0
+}
+
+func (x *StaticFiles) GetScreened() bool {
+	if x != nil {
+		return x.Screened
+	}
+	return false
 }
 
 // Domain is a host name that only the routes of one app may match.
@@ -2367,14 +2377,15 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\x06scopes\x18\x05 \x03(\tR\x06scopes\x12\x14\n" +
 	"\x05stage\x18\x06 \x01(\tR\x05stage\x12\x16\n" +
 	"\x06prefix\x18\a \x01(\tR\x06prefix\x12\x1b\n" +
-	"\tkey_check\x18\b \x01(\tR\bkeyCheck\"\x87\x01\n" +
+	"\tkey_check\x18\b \x01(\tR\bkeyCheck\"\xa3\x01\n" +
 	"\vStaticFiles\x12\x10\n" +
 	"\x03dir\x18\x01 \x01(\tR\x03dir\x12\x16\n" +
 	"\x06bucket\x18\x02 \x01(\tR\x06bucket\x12\x14\n" +
 	"\x05index\x18\x03 \x01(\tR\x05index\x12\x1a\n" +
 	"\bfallback\x18\x04 \x01(\tR\bfallback\x12\x1c\n" +
 	"\n" +
-	"max_age_ms\x18\x05 \x01(\x04R\bmaxAgeMs\"\x82\x02\n" +
+	"max_age_ms\x18\x05 \x01(\x04R\bmaxAgeMs\x12\x1a\n" +
+	"\bscreened\x18\x06 \x01(\bR\bscreened\"\x82\x02\n" +
 	"\x06Domain\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03app\x18\x02 \x01(\tR\x03app\x12?\n" +

@@ -856,6 +856,11 @@ type VersionConfig struct {
 	ByHand []string `protobuf:"bytes,303,rep,name=by_hand,json=byHand,proto3" json:"by_hand,omitempty"`
 	// Patterns of the database files that the owner knows to be lost with an instance.
 	TemporaryDatabases []string `protobuf:"bytes,600,rep,name=temporary_databases,json=temporaryDatabases,proto3" json:"temporary_databases,omitempty"`
+	// Public routes withhold the package's files that look private, even without StaticFiles.screened. A deploy sets it
+	// if a public route to the function lacks that.
+	Screened bool `protobuf:"varint,601,opt,name=screened,proto3" json:"screened,omitempty"`
+	// Patterns of the package's files that public routes serve although they look private.
+	Publish []string `protobuf:"bytes,602,rep,name=publish,proto3" json:"publish,omitempty"`
 	// Only the live version may run, because its instances own data and serve that to those of every version.
 	SingleVersion bool `protobuf:"varint,520,opt,name=single_version,json=singleVersion,proto3" json:"single_version,omitempty"`
 	// The bucket in which instances keep their data. Apart from functions, only a deployer may write to it.
@@ -1232,6 +1237,20 @@ func (x *VersionConfig) GetByHand() []string {
 func (x *VersionConfig) GetTemporaryDatabases() []string {
 	if x != nil {
 		return x.TemporaryDatabases
+	}
+	return nil
+}
+
+func (x *VersionConfig) GetScreened() bool {
+	if x != nil {
+		return x.Screened
+	}
+	return false
+}
+
+func (x *VersionConfig) GetPublish() []string {
+	if x != nil {
+		return x.Publish
 	}
 	return nil
 }
@@ -3455,7 +3474,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x04Blob\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12#\n" +
-	"\runpacked_size\x18\x03 \x01(\x04R\funpackedSize\"\xe2\x11\n" +
+	"\runpacked_size\x18\x03 \x01(\x04R\funpackedSize\"\x9a\x12\n" +
 	"\rVersionConfig\x12\x18\n" +
 	"\aruntime\x18\x01 \x01(\tR\aruntime\x12\x12\n" +
 	"\x04base\x18\x16 \x01(\tR\x04base\x12\x18\n" +
@@ -3513,7 +3532,9 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"entrypoint\x12$\n" +
 	"\rscratch_bytes\x18\xae\x02 \x01(\x04R\fscratchBytes\x12\x18\n" +
 	"\aby_hand\x18\xaf\x02 \x03(\tR\x06byHand\x120\n" +
-	"\x13temporary_databases\x18\xd8\x04 \x03(\tR\x12temporaryDatabases\x12&\n" +
+	"\x13temporary_databases\x18\xd8\x04 \x03(\tR\x12temporaryDatabases\x12\x1b\n" +
+	"\bscreened\x18\xd9\x04 \x01(\bR\bscreened\x12\x19\n" +
+	"\apublish\x18\xda\x04 \x03(\tR\apublish\x12&\n" +
 	"\x0esingle_version\x18\x88\x04 \x01(\bR\rsingleVersion\x12\"\n" +
 	"\fstate_bucket\x18\x89\x04 \x01(\tR\vstateBucket\x12\x13\n" +
 	"\x04data\x18\x8a\x04 \x03(\tR\x04data\x12&\n" +

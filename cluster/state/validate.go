@@ -257,6 +257,8 @@ func (p *problems) translated(cfg *clusterpb.VersionConfig) {
 	p.check(size <= maxEnvBytes, "the names of data and handlers have %d bytes, at most %d are allowed", size, maxEnvBytes)
 	size = proto.Size(&clusterpb.VersionConfig{TemporaryDatabases: cfg.GetTemporaryDatabases()})
 	p.check(size <= maxEnvBytes, "the names of temporary databases have %d bytes, at most %d are allowed", size, maxEnvBytes)
+	size = proto.Size(&clusterpb.VersionConfig{Publish: cfg.GetPublish()})
+	p.check(size <= maxEnvBytes, "the patterns in publish have %d bytes, at most %d are allowed", size, maxEnvBytes)
 }
 
 // artifacts validates a version's artifacts. Each platform may have only one.

@@ -14,6 +14,9 @@ import (
 // maxKeyFile is the size up to which a file is searched for a private key.
 const maxKeyFile = 16 << 10
 
+// SampleBytes is how much of a file [Read] reads.
+const SampleBytes = maxKeyFile + 1
+
 // Parts of names.
 const (
 	// qualifier tells the copies of a file apart: a stage, an age, a date or a number.
@@ -79,7 +82,7 @@ func Of(files fs.FS, name string) Sample {
 
 // Read samples a file's content.
 func Read(name string, content io.Reader) Sample {
-	head, _ := io.ReadAll(io.LimitReader(content, maxKeyFile+1))
+	head, _ := io.ReadAll(io.LimitReader(content, SampleBytes))
 	return Sample{name: name, head: string(head), whole: len(head) <= maxKeyFile}
 }
 

@@ -4288,6 +4288,10 @@ components:
           description: '`provisioned` keeps instances warm on a schedule.'
           items: {$ref: '#/components/schemas/Provision'}
           type: array
+        publish:
+          description: '`publish` has patterns of the files that public routes may serve although they look private, such as "public/examples/**/*.sql". They start at the top of the package.'
+          items: {type: string}
+          type: array
         rate:
           description: 'Maximum calls per second: of events and asynchronous calls in the whole cluster, and of other calls on each node (at most 1000000).'
           type: number
@@ -5066,6 +5070,10 @@ components:
           description: '`provisioned` keeps instances warm on a schedule.'
           items: {$ref: '#/components/schemas/Provision'}
           type: array
+        publish:
+          description: '`publish` has patterns of the files that public routes may serve although they look private, such as "public/examples/**/*.sql". They start at the top of the package.'
+          items: {type: string}
+          type: array
         rate:
           description: 'Maximum calls per second: of events and asynchronous calls in the whole cluster, and of other calls on each node (at most 1000000).'
           type: number
@@ -5592,6 +5600,10 @@ components:
           description: '`provisioned` keeps instances warm on a schedule.'
           items: {$ref: '#/components/schemas/Provision'}
           type: array
+        publish:
+          description: '`publish` has patterns of the files that public routes may serve although they look private, such as "public/examples/**/*.sql". They start at the top of the package.'
+          items: {type: string}
+          type: array
         rate:
           description: 'Maximum calls per second: of events and asynchronous calls in the whole cluster, and of other calls on each node (at most 1000000).'
           type: number
@@ -5910,6 +5922,10 @@ components:
         provisioned:
           description: '`provisioned` keeps instances warm on a schedule.'
           items: {$ref: '#/components/schemas/Provision'}
+          type: array
+        publish:
+          description: '`publish` has patterns of the files that public routes may serve although they look private, such as "public/examples/**/*.sql". They start at the top of the package.'
+          items: {type: string}
           type: array
         rate:
           description: 'Maximum calls per second: of events and asynchronous calls in the whole cluster, and of other calls on each node (at most 1000000).'

@@ -16,7 +16,7 @@ import (
 func ConfigOf(spec *wire.FunctionSpec) (*clusterpb.VersionConfig, error) {
 	cfg := &clusterpb.VersionConfig{
 		Rate: new(clusterpb.Rate), SingleVersion: spec.SingleVersion, StateBucket: spec.StateBucket, Data: spec.Data,
-		KeyedHandlers: spec.KeyedHandlers, KeylessHandlers: spec.KeylessHandlers, TemporaryDatabases: spec.TemporaryDatabases,
+		KeyedHandlers: spec.KeyedHandlers, KeylessHandlers: spec.KeylessHandlers, TemporaryDatabases: spec.TemporaryDatabases, Publish: spec.Publish,
 	}
 	settings := Function(cfg)
 	err := settings.Read(setting.StructOf(spec))
@@ -54,7 +54,7 @@ func ArtifactsOf(artifacts []wire.Artifact) (all []*clusterpb.Artifact) {
 func SpecOf(cfg *clusterpb.VersionConfig) wire.FunctionSpec {
 	spec := wire.FunctionSpec{
 		Artifacts: ArtifactViews(cfg.GetArtifacts()), SingleVersion: cfg.GetSingleVersion(), StateBucket: cfg.GetStateBucket(), Data: cfg.GetData(),
-		KeyedHandlers: cfg.GetKeyedHandlers(), KeylessHandlers: cfg.GetKeylessHandlers(), TemporaryDatabases: cfg.GetTemporaryDatabases(),
+		KeyedHandlers: cfg.GetKeyedHandlers(), KeylessHandlers: cfg.GetKeylessHandlers(), TemporaryDatabases: cfg.GetTemporaryDatabases(), Publish: cfg.GetPublish(),
 	}
 	Function(cfg).CopyTo(&spec)
 	// These two behave differently once they are set, so an update must not set them.

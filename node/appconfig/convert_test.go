@@ -53,6 +53,7 @@ func TestEveryFunctionSettingIsStoredAndShown(t *testing.T) {
 	spec := wire.FunctionSpec{
 		Provisioned: []wire.Provision{{Count: 2, From: "08:00", To: "18:00", Days: "mon-fri"}}, Permissions: &[]string{},
 		SingleVersion: true, StateBucket: "b", Data: []string{"d"}, KeyedHandlers: []string{"k"}, KeylessHandlers: []string{"l"}, TemporaryDatabases: []string{"t.db"},
+		Publish:   []string{"public/a.sql"},
 		Artifacts: []wire.Artifact{{Digest: "sha256:ab", Image: &wire.Image{Reference: "a:1", Layers: []wire.Blob{{Digest: "sha256:cd", Size: 1}}}}},
 	}
 	setAll(t, Function(new(clusterpb.VersionConfig)).Bind(&spec))
@@ -60,7 +61,7 @@ func TestEveryFunctionSettingIsStoredAndShown(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantSet(t, cfg, "env_names", "sealed_env", "inventory", "network_restricted", "affinity_cookie", "by_hand", "memory_is_default", "timeout_is_default", "pipefail", "strict_results")
+	wantSet(t, cfg, "env_names", "sealed_env", "inventory", "network_restricted", "affinity_cookie", "by_hand", "memory_is_default", "timeout_is_default", "pipefail", "strict_results", "screened")
 	cfg.EnvNames, spec.Env["a"] = []string{"a"}, wire.Redacted
 	if diff := cmp.Diff(spec, SpecOf(cfg)); diff != "" {
 		t.Errorf("sent (-) and shown (+) differ:\n%s", diff)

@@ -34,6 +34,7 @@ func Describe(s *wire.FunctionSpec) []setting.Row {
 		}
 	}
 	addList("temporary databases", s.TemporaryDatabases)
+	addList("published files", s.Publish)
 	addList("data", s.Data)
 	addList("handlers with a key", s.KeyedHandlers)
 	addList("handlers without a key", s.KeylessHandlers)

@@ -40,6 +40,9 @@ KeyedHandlers []string ` + "`json:\"keyed_handlers,omitempty\"`" + `
 KeylessHandlers []string ` + "`json:\"keyless_handlers,omitempty\"`" + `
 // TemporaryDatabases has patterns of the database files that a web app may write, although they are lost with each instance.
 TemporaryDatabases []string ` + "`json:\"temporary_databases,omitempty\"`" + `
+// Publish has patterns of the files that public routes may serve although they look private, such as "public/examples/**/*.sql".
+// They start at the top of the package.
+Publish []string ` + "`json:\"publish,omitempty\"`" + `
 // Artifacts holds the code, at most one artifact per platform.
 Artifacts []Artifact ` + "`json:\"artifacts\"`" + `
 }

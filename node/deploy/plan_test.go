@@ -156,6 +156,7 @@ func (s *shop) putTrigger(name string, spec wire.TriggerSpec) {
 	t, err := trigger.Parse("shop", name, spec.Function, setting.StructOf(&spec))
 	s.must(err)
 	Inherit(s.View(), s.View().Trigger("shop", name), t, nil)
+	ScreenRoute(s.View(), s.View().Trigger("shop", name), t)
 	t.ByHand = true
 	s.commit(state.Put(t))
 }

@@ -100,6 +100,9 @@ func (p *planner) triggers(present, wanted []*clusterpb.Trigger) (others []*clus
 			step.Deletes = p.unprocessed(old)
 		}
 		Inherit(p.Before, old, t, names)
+		if !p.rollsBack() {
+			ScreenRoute(p.Before, old, t)
+		}
 		if old == nil || state.InputOf(old) != state.InputOf(t) {
 			p.resume(t, &step)
 		}

@@ -3,6 +3,7 @@ package builder
 import (
 	"context"
 	"fmt"
+	"io"
 	"io/fs"
 	"maps"
 	"os"
@@ -18,17 +19,13 @@ import (
 	"github.com/covey-dev/covey/project/manifest"
 )
 
-// This file has the one check for every folder that a public route serves.
+// This file has a deploy's check of every folder that a public route serves. The node that serves a file checks it again.
 
-var (
-	// serverFile matches the files that another web server reads and hides, and password what they must not show.
-	serverFile = regexp.MustCompile(`(?i)(^|/)(_headers|netlify\.toml|web\.config|staticwebapp\.config\.json)$`)
-	password   = regexp.MustCompile(`(?i)Basic-Auth|password|connectionString|machineKey`)
-	// urlPath matches the parts of such a file that name pages, such as /reset-password.
-	urlPath = regexp.MustCompile(`/[\w.*%-]*|\burl="[^"?]*`)
-	// openRule matches what keeps nobody out: Apache's open rules, and Azure's error pages.
-	openRule = regexp.MustCompile(`(?im)^\s*(Require\s+all\s+granted|AuthType\s+None)\s*$|"responseOverrides"\s*:\s*\{([^{}]|\{[^{}]*\})*\}`)
-)
+// PublishWaiver begins the waivers that let anyone download a file that looks private.
+const PublishWaiver = "publish:"
+
+// openRule matches what keeps nobody out: Apache's open rules, and Azure's error pages.
+var openRule = regexp.MustCompile(`(?im)^\s*(Require\s+all\s+granted|AuthType\s+None)\s*$|"responseOverrides"\s*:\s*\{([^{}]|\{[^{}]*\})*\}`)
 
 // Tree is a set of files that a package takes from one place.
 type Tree struct {
@@ -40,6 +37,15 @@ type Tree struct {
 	Folder string
 	// hides means that the server withholds files whose names begin with a dot.
 	hides bool
+}
+
+// tree returns the target's own files.
+func (t *target) tree() Tree {
+	tree := Tree{FS: t.files, Files: t.names}
+	if t.kind == directory {
+		tree.Dir = t.path
+	}
+	return tree
 }
 
 // below returns the files that a route serves from one of the tree's folders, which may be a link.
@@ -66,7 +72,7 @@ func (s *Source) PublicHazards(ctx context.Context, t Tree) (all []manifest.Haza
 			continue
 		}
 		name := s.nameOf(t, f.Name)
-		all = append(all, manifest.Hazard{Name: "publish:" + name, OfPath: true, Reason: fmt.Sprintf(
+		all = append(all, manifest.Hazard{Name: PublishWaiver + name, OfPath: true, Reason: fmt.Sprintf(
 			"anyone could download %s, which looks like %s; list it in %s", name, kind, archive.IgnoreFile)})
 	}
 	return slices.Concat(all, s.accessRuleHazards(t), s.gitIgnoredHazards(ctx, t, ordinary))
@@ -79,26 +85,52 @@ func PackagedHazards(ctx context.Context, zipFile, folder string) ([]manifest.Ha
 	if err := t.openZip(zipFile); err != nil {
 		return nil, err
 	}
-	return new(Source).PublicHazards(ctx, Tree{FS: t.files, Files: t.names}.below(folder)), nil
+	return new(Source).PublicHazards(ctx, t.tree().below(folder)), nil
 }
 
 // privateKind describes a file that visitors should not get, or returns "".
 func privateKind(files fs.FS, name string) string {
-	switch s := filekind.Of(files, name); {
-	case s.IsSecret():
-		return "a secret"
-	case s.IsDatabase():
-		return "a database"
-	case s.IsBackup():
-		return "a dump or a backup"
-	case s.IsPHP():
-		return "a server's code"
-	case serverFile.MatchString(name):
-		if text, err := archive.ReadText(files, name); err != nil || password.MatchString(urlPath.ReplaceAllString(text, " ")) {
-			return "another server's settings, with passwords"
+	var content io.Reader = strings.NewReader("")
+	if f, err := files.Open(name); err == nil {
+		defer f.Close() // read-only
+		content = f
+	}
+	kind, _ := filekind.Private(name, content) // packing reports a file that cannot be read
+	return kind
+}
+
+// publishPatterns returns the patterns of the manifest's publish waivers. They start in the function's folder.
+func (s *Source) publishPatterns() (patterns []string) {
+	for _, waiver := range s.Manifest.Waive {
+		if pattern, ok := strings.CutPrefix(waiver, PublishWaiver); ok {
+			patterns = append(patterns, pattern)
 		}
 	}
-	return ""
+	return patterns
+}
+
+// published restates those patterns for nodes, which know only the paths in the package. For a site with `code: dist`,
+// dist/*.sql becomes public/*.sql.
+func (s *Source) published(t *target) (patterns []string) {
+	waived := s.publishPatterns()
+	tree := t.tree()
+	top := ""
+	if dir := s.nameOf(tree, "."); dir != "." {
+		top = dir + "/"
+	}
+	for _, pattern := range waived {
+		if rest, below := strings.CutPrefix(pattern, top); below || strings.HasPrefix(pattern, "**/") {
+			patterns = append(patterns, t.into+rest)
+		}
+	}
+	// A pattern such as */a.sql has no such translation, so the files that need it are listed.
+	for _, f := range t.names {
+		missing := filekind.Listed(waived, top+f.Name) && !filekind.Listed(patterns, t.into+f.Name)
+		if missing && privateKind(t.files, f.Name) != "" {
+			patterns = append(patterns, t.into+f.Name)
+		}
+	}
+	return patterns
 }
 
 // accessRules maps the files from which other web servers learn who may see a path to what such a rule looks like.

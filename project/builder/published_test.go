@@ -102,6 +102,32 @@ func TestEveryPublicFolderGetsTheSameCheck(t *testing.T) {
 	}
 }
 
+func TestWaiversReachNodesAsPathsOfThePackage(t *testing.T) {
+	t.Parallel()
+	for settings, want := range map[string]string{
+		"runtime: python\nwaive: ['publish:www/*.sql', 'package:a.key']":                  "www/*.sql",
+		"runtime: python\ncode: www\nwaive: ['publish:www/*.sql', 'publish:other/b.sql']": "*.sql",
+		"runtime: static\ncode: www\nwaive: ['publish:www/a.sql']":                        "public/a.sql",
+		"runtime: static\ncode: www\nwaive: ['publish:**/*.sql']":                         "public/**/*.sql",
+		"runtime: static\ncode: www\nwaive: ['publish:*/*']":                              "public/a.sql",
+		"runtime: static\nwaive: ['publish:www/a.sql']":                                   "public/www/a.sql",
+		"runtime: python": "",
+	} {
+		s, err := loadOne(testenv.Tree(t, map[string]string{"covey.yaml": settings, "main.py": "", "www/main.py": "", "www/index.html": "", "www/a.sql": ""}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		code, err := s.Make(t.Context(), Options{Dir: t.TempDir(), Output: io.Discard})
+		if err != nil {
+			t.Fatalf("%q: %v", settings, err)
+		}
+		if got := strings.Join(code.Publish, " "); got != want {
+			t.Errorf("%q: got %q, want %q", settings, got, want)
+		}
+		code.Close()
+	}
+}
+
 func TestACopyOfAPrivateFileIsPrivate(t *testing.T) {
 	t.Parallel()
 	const public = "-----BEGIN PUBLIC KEY-----\nMII\n-----END PUBLIC KEY-----\n"

@@ -39,10 +39,7 @@ func (s *Source) fileHazards(ctx context.Context, t *target, traits runtimeinfo.
 	if traits.Code == runtimeinfo.Binary { // the package is only the program
 		return nil
 	}
-	tree := Tree{FS: t.files, Files: t.names}
-	if t.kind == directory {
-		tree.Dir = t.path
-	}
+	tree := t.tree()
 	served := map[string]bool{}
 	for _, folder := range public {
 		part := tree.below(folder)

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/covey-dev/covey/internal/filekind"
 	"github.com/covey-dev/covey/internal/filetree"
 	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/node/appconfig"
@@ -74,6 +75,7 @@ func (r *Release) publicFolders(ctx context.Context) (map[string][]string, error
 func PublishesFolder(t wire.TriggerSpec) bool { return t.StaticDir != "" && t.Auth == "public" }
 
 // CheckFolder applies a deploy's check of public files to a folder of a version that has been deployed. It downloads the code.
+// Nodes withhold private files in any case, but they do not refuse the route, and do not look for access rules.
 func CheckFolder(ctx context.Context, c *client.Client, v *wire.Version, folder string) error {
 	hasFiles := len(v.Spec.Artifacts) > 0 && v.Spec.Artifacts[0].Image == nil && runtimeinfo.Of(v.Spec.Runtime).Code != runtimeinfo.Binary
 	if !hasFiles {
@@ -92,6 +94,10 @@ func CheckFolder(ctx context.Context, c *client.Client, v *wire.Version, folder 
 		return fmt.Errorf("download the code to check its files: %w", err)
 	}
 	hazards, err := builder.PackagedHazards(ctx, f.Name(), folder)
+	hazards = slices.DeleteFunc(hazards, func(h manifest.Hazard) bool {
+		name, isFile := strings.CutPrefix(h.Name, builder.PublishWaiver)
+		return isFile && filekind.Listed(v.Spec.Publish, name)
+	})
 	if err != nil || len(hazards) == 0 {
 		return err
 	}

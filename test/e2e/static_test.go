@@ -1,6 +1,9 @@
 package e2e
 
 import (
+	"archive/zip"
+	"bytes"
+	"fmt"
 	"io"
 	"io/fs"
 	"net/http"
@@ -9,6 +12,9 @@ import (
 	"strings"
 	"testing"
 	"testing/fstest"
+
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
 )
 
 const staticManifest = `
@@ -24,6 +30,8 @@ triggers:
   icon: {route: GET /app.css, auth: public, staticDir: public}
   staff: {route: "GET /staff/{path*}", staticDir: public}
 `
+
+const privateKey = "-----BEGIN PRIVATE KEY-----\nMII\n-----END PRIVATE KEY-----\n"
 
 func TestStaticFiles(t *testing.T) {
 	t.Parallel()
@@ -95,6 +103,11 @@ func TestStaticFiles(t *testing.T) {
 		c.covey("object", "copy", filepath.Join(dir, "outside"), "files:public/"+name, "--data-dir", n.dir)
 		expect("GET", "/bucket/"+name, 404, "")
 	}
+	// An object of this size is not stored inline.
+	check(t, os.WriteFile(filepath.Join(dir, "notes"), []byte(privateKey+strings.Repeat("\n", 8<<10)), 0o644))
+	c.covey("object", "copy", filepath.Join(dir, "notes"), "files:public/notes", "--data-dir", n.dir)
+	check(t, os.Remove(filepath.Join(dir, "notes")))
+	expect("GET", "/bucket/notes", 404, "")
 	put, _ := http.NewRequestWithContext(t.Context(), "PUT", n.url()+"/s3/default/files/public/talk.key", strings.NewReader("slides"))
 	put.Header = http.Header{"Authorization": {"Bearer " + c.token}, "X-Amz-Meta-Publish": {"true"}}
 	if resp, err := webClient().Do(put); err != nil || resp.Body.Close() != nil {
@@ -134,5 +147,91 @@ func TestStaticFiles(t *testing.T) {
 	}
 	if _, err := covey("deploy", dir, "--prune=false", "--data-dir", n.dir); err == nil || !strings.Contains(err.Error(), "--max-storage") {
 		t.Errorf("files that are small only while packed: %v", err)
+	}
+}
+
+// visit returns the status and the body that a stranger gets for a path of the default app.
+func (n *node) visit(t *testing.T, path string) string {
+	t.Helper()
+	r, _ := http.NewRequestWithContext(t.Context(), "GET", n.url()+"/app/default"+path, nil)
+	resp, err := webClient().Do(r)
+	check(t, err)
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	check(t, err)
+	return fmt.Sprintf("%d %s", resp.StatusCode, body)
+}
+
+func TestTheAPIDoesNotPublishPrivateFilesByDefault(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1)
+	cfg := client.DefaultConfig()
+	cfg.Confirm = func(string) error { return nil }
+	n, cl := c.nodes[0], c.clientWith(cfg)
+	deploy := func(page string, publish ...string) {
+		t.Helper()
+		var code bytes.Buffer
+		w := zip.NewWriter(&code)
+		files := fstest.MapFS{}
+		for name, text := range map[string]string{"index.html": page, "404.html": "lost", "notes": privateKey, "users": "SQLite format 3\x00", "schema.sql": "sql"} {
+			files["public/"+name] = &fstest.MapFile{Data: []byte(text), Mode: 0o644}
+		}
+		check(t, w.AddFS(files))
+		check(t, w.Close())
+		up, err := cl.Upload(t.Context(), func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(code.Bytes())), nil }, int64(code.Len()))
+		check(t, err)
+		spec := wire.FunctionSpec{Runtime: "static", Publish: publish, Artifacts: []wire.Artifact{{Digest: up.Digest, Size: uint64(up.Size)}}}
+		_, err = cl.Deploy(t.Context(), "default", "site", wire.DeployRequest{FunctionSpec: spec})
+		check(t, err)
+	}
+	route := func(name, auth string) {
+		t.Helper()
+		_, err := cl.PutTrigger(t.Context(), "default", name, wire.TriggerSpec{Function: "site", Route: "GET /" + name + "/{path*}", Auth: auth, StaticDir: "public"}, 0)
+		check(t, err)
+	}
+	const missing = "404 lost"
+	expect := func(when, folder, page, schema string) {
+		t.Helper()
+		for name, want := range map[string]string{"": "200 " + page, "none": missing, "notes": missing, "users": missing, "schema.sql": schema} {
+			if got := n.visit(t, folder+name); got != want {
+				t.Errorf("%s: %s%s is %q, want %q", when, folder, name, got, want)
+			}
+		}
+	}
+
+	deploy("one")
+	route("a", "public")
+	expect("with the version first", "/a/", "one", missing)
+	deploy("two")
+	expect("with the route first", "/a/", "two", missing)
+	route("b", "private")
+	route("b", "public")
+	expect("after the route has become public", "/b/", "two", missing)
+	deploy("two", "public/*.sql")
+	expect("with publish", "/a/", "two", "200 sql")
+	_, err := cl.Update(t.Context(), "default", "site", wire.UpdateRequest{Settings: map[string]any{"description": "a"}})
+	check(t, err)
+	expect("after an update", "/a/", "two", "200 sql")
+	deploy("three", "public/*.sql")
+	_, err = cl.Update(t.Context(), "default", "site", wire.UpdateRequest{Settings: map[string]any{"publish": nil}})
+	check(t, err)
+	expect("without publish", "/a/", "three", missing)
+	c.covey("rollback", "default/site", "--yes", "--data-dir", n.dir)
+	expect("after a rollback", "/a/", "three", "200 sql")
+}
+
+func TestAWaivedFileIsServed(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1)
+	n := c.nodes[0]
+	dir := folder(t, "covey.yaml", "name: site\nruntime: static\ncode: dist\nwaive: ['publish:dist/*.sql']", "dist/index.html", "home", "dist/schema.sql", "sql")
+	c.covey("deploy", dir, "--data-dir", n.dir)
+	c.covey("trigger", "create", "open", "site", "--route", "GET /open/{path*}", "--auth", "public", "--set", "staticDir=public", "--yes", "--data-dir", n.dir)
+	if got := n.visit(t, "/open/schema.sql"); got != "200 sql" {
+		t.Errorf("got %q", got)
+	}
+	c.covey("deploy", dir, "--prune=false", "--data-dir", n.dir)
+	if versions, err := c.client().Versions(t.Context(), "default", "site"); err != nil || len(versions) != 1 {
+		t.Errorf("an unchanged deploy has left %d versions: %v", len(versions), err)
 	}
 }

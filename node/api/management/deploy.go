@@ -91,6 +91,7 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 		cfg.TimeoutMs = uint64(timeout.Milliseconds())
 	}
 	cfg = view.WithNetworkRules(app, state.WithDefaults(cfg))
+	deploy.ScreenVersion(view, app, name, cfg)
 	if in.Flags != nil {
 		if err := deploy.RecordFlags(cfg, *in.Flags); err != nil {
 			return err

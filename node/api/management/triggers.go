@@ -149,6 +149,7 @@ func (s *Triggers) putTrigger(c *rest.Request, in wire.TriggerSpec) error {
 		return rest.BadRequest(err.Error())
 	}
 	deploy.Inherit(view, old, t, nil)
+	deploy.ScreenRoute(view, old, t)
 	t.ByHand = true
 	if err := trigger.CheckNew(view, t); err != nil {
 		return rest.BadRequest(err.Error())

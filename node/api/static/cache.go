@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"container/list"
 	"context"
+	"crypto/sha256"
 	"io"
 	"sync"
 )
@@ -11,6 +12,8 @@ import (
 const (
 	// maxCompressedBytes is the memory for compressed files, and maxDigestBytes that for the digests of packaged ones.
 	maxCompressedBytes, maxDigestBytes = 64 << 20, 8 << 20
+	// maxVerdictBytes is the memory for the verdicts on public files. It holds about 28,000.
+	maxVerdictBytes = 8 << 20
 	// entryBytes is about what an entry costs besides its key and its value.
 	entryBytes = 256
 )
@@ -55,6 +58,22 @@ func (c *cache) get(ctx context.Context, key string, room int64, fill func(io.Wr
 	case <-ctx.Done():
 		return nil, release
 	}
+}
+
+// small is get for a value of a few bytes, which the caller makes itself if the cache has none. fill must write something.
+func (c *cache) small(ctx context.Context, key string, room int64, fill func(io.Writer) error) ([]byte, error) {
+	short := sha256.Sum256([]byte(key)) // a key may name a hundred parts of a package
+	value, release := c.get(ctx, string(short[:]), room, fill)
+	defer release()
+	if value != nil {
+		return value, nil
+	}
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	var own bytes.Buffer
+	err := fill(&own)
+	return own.Bytes(), err
 }
 
 func (c *cache) acquire(key string, room int64) (_ *entry, isNew bool) {

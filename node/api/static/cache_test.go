@@ -12,7 +12,10 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/rs/zerolog"
+
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/test/testenv"
@@ -118,11 +121,12 @@ func TestAPackagedFileHasItsOwnContentAndTheETagOfThat(t *testing.T) {
 	root := testenv.Tree(t, files)
 	s := NewServer(nil, func(_ context.Context, _, code string, parts ...string) (string, func(), error) {
 		return root + "/" + code + parts[0], func() {}, nil
-	})
+	}, zerolog.Nop())
 	contents := map[string]string{} // by ETag
 	for range 2 {
 		for _, c := range cases {
-			f, err := s.openPackaged(t.Context(), "app", &clusterpb.Artifact{Digest: c.code, Parts: []*clusterpb.Blob{{Digest: c.part}}}, c.folder, c.name)
+			code := []*clusterpb.Artifact{{Digest: c.code, Parts: []*clusterpb.Blob{{Digest: c.part}}}}
+			f, err := s.openPackaged(t.Context(), &state.Version{Config: &clusterpb.VersionConfig{Artifacts: code}}, c.folder, c.name, false)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -141,7 +145,7 @@ func TestAPackagedFileHasItsOwnContentAndTheETagOfThat(t *testing.T) {
 // Anybody can make two files with one MD5 sum, which is an object's ETag.
 func TestObjectsWithOneETagDoNotShareACompressedForm(t *testing.T) {
 	t.Parallel()
-	s := NewServer(nil, nil)
+	s := NewServer(nil, nil, zerolog.Nop())
 	for i, c := range []struct {
 		in       bucket.Bucket
 		key      string

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/rs/zerolog"
 )
 
 type textFile struct{ *strings.Reader }
@@ -17,7 +19,7 @@ func (textFile) Close() error { return nil }
 func TestCompressionKeepsCachesAndRangesRight(t *testing.T) {
 	t.Parallel()
 	content := strings.Repeat("export const a = 1;\n", 1000)
-	s := NewServer(nil, nil)
+	s := NewServer(nil, nil, zerolog.Nop())
 	get := func(name string, header ...string) *httptest.ResponseRecorder {
 		r, w := httptest.NewRequest(http.MethodGet, "/", nil), httptest.NewRecorder()
 		for i := 0; i < len(header); i += 2 {

@@ -1,9 +1,8 @@
 // Package static serves the files of a route from a bucket or from a folder of a function's
-// package. The entry node reads them itself, so no instance runs.
+// package. The entry node reads them itself, so no instance runs. A public route withholds the files that look private.
 package static
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/sha256"
@@ -23,12 +22,13 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/budget"
-	"github.com/covey-dev/covey/internal/filekind"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -40,16 +40,21 @@ const responseMemory = 64 << 10
 type Server struct {
 	buckets *bucket.Store
 	unpack  Unpack
-	// digests has the SHA-256 sums of packaged files, and compressed has files in gzip's format.
-	digests, compressed cache
+	log     zerolog.Logger
+	// digests has the SHA-256 sums of packaged files, verdicts says which files public routes withhold, and compressed has
+	// files in gzip's format.
+	digests, verdicts, compressed cache
 }
 
 // Unpack returns the directory with a package's files, which exists until release.
 type Unpack func(ctx context.Context, app, digest string, parts ...string) (dir string, release func(), err error)
 
 // NewServer returns a server with empty caches.
-func NewServer(buckets *bucket.Store, unpack Unpack) *Server {
-	return &Server{buckets: buckets, unpack: unpack, digests: cache{limit: maxDigestBytes}, compressed: cache{limit: maxCompressedBytes}}
+func NewServer(buckets *bucket.Store, unpack Unpack, log zerolog.Logger) *Server {
+	return &Server{
+		buckets: buckets, unpack: unpack, log: log.With().Str("component", "static").Logger(),
+		digests: cache{limit: maxDigestBytes}, verdicts: cache{limit: maxVerdictBytes}, compressed: cache{limit: maxCompressedBytes},
+	}
 }
 
 // file is an open file with its metadata.
@@ -164,18 +169,19 @@ func (f *file) describe(h http.Header, t *clusterpb.Trigger) {
 	h.Set("X-Content-Type-Options", "nosniff")
 }
 
-// open returns fs.ErrNotExist for anything but a visible, regular file.
+// open returns fs.ErrNotExist for anything but a visible, regular file. A withheld file thus looks like a missing one.
 func (s *Server) open(ctx context.Context, view *state.View, t *clusterpb.Trigger, name string) (*file, error) {
 	if hidden := strings.Contains("/"+strings.TrimPrefix(name, ".well-known/"), "/."); hidden || !fs.ValidPath(name) {
 		return nil, fs.ErrNotExist
 	}
 	files := t.GetRoute().GetFiles()
+	public := !trigger.NeedsCredentials(t)
 	if in, prefix, _ := strings.Cut(files.GetBucket(), "/"); in != "" {
 		source := view.Source(state.SourceKey{Kind: state.BucketSource, App: state.AppName(t.GetApp()), Name: in})
 		if source == nil {
 			return nil, fs.ErrNotExist
 		}
-		return s.openObject(ctx, bucket.Of(source), prefix, name, !trigger.NeedsCredentials(t))
+		return s.openObject(ctx, bucket.Of(source), prefix, name, public)
 	}
 	// While an alias is split, pages of both versions ask for their assets.
 	var previous *state.Version
@@ -191,7 +197,8 @@ func (s *Server) open(ctx context.Context, view *state.View, t *clusterpb.Trigge
 		if state.IsImage(v.Config) { // it has no package
 			continue
 		}
-		if f, err := s.openPackaged(ctx, string(v.Key.App), v.Config.GetArtifacts()[0], files.GetDir(), name); !errors.Is(err, fs.ErrNotExist) {
+		screened := public && (files.GetScreened() || v.Config.GetScreened())
+		if f, err := s.openPackaged(ctx, v, files.GetDir(), name, screened); !errors.Is(err, fs.ErrNotExist) {
 			return f, err
 		}
 	}
@@ -199,8 +206,9 @@ func (s *Server) open(ctx context.Context, view *state.View, t *clusterpb.Trigge
 }
 
 // openPackaged opens a file in a folder of a package. Links cannot lead out of the folder.
-func (s *Server) openPackaged(ctx context.Context, app string, code *clusterpb.Artifact, folder, name string) (*file, error) {
-	dir, release, err := s.unpack(ctx, app, code.GetDigest(), state.PartDigests(code)...)
+func (s *Server) openPackaged(ctx context.Context, v *state.Version, folder, name string, screened bool) (*file, error) {
+	code := v.Config.GetArtifacts()[0]
+	dir, release, err := s.unpack(ctx, string(v.Key.App), code.GetDigest(), state.PartDigests(code)...)
 	if err != nil {
 		return nil, err
 	}
@@ -216,6 +224,11 @@ func (s *Server) openPackaged(ctx context.Context, app string, code *clusterpb.A
 	info, err := f.Stat()
 	if err != nil || !info.Mode().IsRegular() {
 		return nil, errors.Join(cmp.Or(err, fs.ErrNotExist), f.Close())
+	}
+	if screened {
+		if err := s.screenPackaged(ctx, v, dir, path.Join(folder, name), f); err != nil {
+			return nil, errors.Join(err, f.Close())
+		}
 	}
 	place := strings.Join(append([]string{folder, name, code.GetDigest()}, state.PartDigests(code)...), "\x00")
 	sum, err := s.digestOf(ctx, place, f)
@@ -235,18 +248,7 @@ func (s *Server) digestOf(ctx context.Context, place string, f io.ReaderAt) ([]b
 		_, err := to.Write(h.Sum(nil))
 		return err
 	}
-	key := sha256.Sum256([]byte(place)) // a package may have a hundred parts
-	sum, release := s.digests.get(ctx, string(key[:]), sha256.Size, hash)
-	defer release()
-	if sum != nil {
-		return sum, nil
-	}
-	if err := ctx.Err(); err != nil {
-		return nil, err
-	}
-	var own bytes.Buffer
-	err := hash(&own)
-	return own.Bytes(), err
+	return s.digests.small(ctx, place, sha256.Size, hash)
 }
 
 func (s *Server) openObject(ctx context.Context, in bucket.Bucket, prefix, name string, public bool) (*file, error) {
@@ -256,14 +258,16 @@ func (s *Server) openObject(ctx context.Context, in bucket.Bucket, prefix, name 
 	} else if err != nil {
 		return nil, err
 	}
-	// No deploy sees a bucket's objects, so the check for secrets happens here. Only a small object has its body at hand.
-	if public && o.GetMetadata()["publish"] != "true" && filekind.Read(name, bytes.NewReader(o.GetBody())).IsSecret() {
-		return nil, fs.ErrNotExist
-	}
 	content := &objectReader{size: o.GetBytes(), open: func(offset int64) io.ReadCloser {
 		return s.buckets.Read(ctx, o, offset, o.GetBytes()-offset)
 	}}
-	return fileOf(in, o, content), nil
+	f := fileOf(in, o, content)
+	if public && o.GetMetadata()["publish"] != "true" {
+		if err := s.screenObject(ctx, in, o, name, f.identity); err != nil {
+			return nil, err
+		}
+	}
+	return f, nil
 }
 
 func fileOf(in bucket.Bucket, o *bucket.Object, content io.ReadSeekCloser) *file {

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rs/zerolog"
+
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state/statetest"
 	"github.com/covey-dev/covey/events/trigger"
@@ -36,7 +38,7 @@ func TestOnlyTheVisibleFilesOfTheFolderAreServed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := NewServer(nil, func(context.Context, string, string, ...string) (string, func(), error) { return dir, func() {}, nil })
+	s := NewServer(nil, func(context.Context, string, string, ...string) (string, func(), error) { return dir, func() {}, nil }, zerolog.Nop())
 	for name, want := range map[string]string{
 		"":               "200 index.html",
 		"about":          "200 about.html",
