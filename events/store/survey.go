@@ -18,7 +18,7 @@ import (
 const (
 	// surveyStep is how many entries one read adds to the zone maps. Other surveys wait for that read, and it keeps old pages of the file.
 	// A request takes up to surveySteps of them to catch up with writes, but only one to fill new maps.
-	surveyStep, surveySteps = 10_000, 40
+	surveyStep, surveySteps = 10_000, 6
 	// maxCauses is how many causes a survey names.
 	maxCauses = 20
 	// resultsPart names the results in a place. It sorts after the names of queues.
@@ -159,7 +159,7 @@ func (s *survey) outsidePeriod(z *zone) bool {
 // countPart passes add the number of a part's entries of each class within the request's period, perhaps in several pieces.
 func (s *survey) countPart(p *part, add func(c class, n int)) {
 	totals := p.totals
-	if s.req.GetSinceUnixMs() != 0 || s.req.GetUntilUnixMs() != 0 {
+	if !s.inPeriod(p.oldestMs) || !s.inPeriod(p.newestMs) {
 		totals = make([]int, len(p.totals))
 		for i := range p.zones {
 			switch z := &p.zones[i]; {

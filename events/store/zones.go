@@ -72,6 +72,8 @@ type zoneMap struct {
 	totals  []int // by class
 	usedMs  int64
 	filled  bool // it has been up to date at least once
+	// These sum up the zones' fields of the same names, so that a survey need not visit every zone.
+	oldestMs, newestMs, staleMs int64
 
 	noted []touch // guarded by zoneMaps.mu
 }
@@ -183,6 +185,7 @@ func (m *zoneMap) find(key string) int {
 }
 
 func (m *zoneMap) mark(t touch) {
+	m.staleMs = 0
 	switch t.bucket {
 	case ids: // the result of a job has its trigger's name after the ID
 		for i := m.find(string(t.key)); i <= m.find(string(t.key)+"@"+afterAll); i++ {
@@ -208,10 +211,10 @@ func (m *zoneMap) scan(src source, i int, visit func(key string, value []byte) b
 
 // refresh reads the stale zones again, and takes the entries that it reads from budget. It reports whether that was enough.
 func (m *zoneMap) refresh(src source, nowMs int64, budget *int) (done bool) {
-	stale := func(z zone) bool { return z.staleMs <= nowMs }
-	if !slices.ContainsFunc(m.zones, stale) {
+	if m.staleMs > nowMs {
 		return true
 	}
+	stale := func(z zone) bool { return z.staleMs <= nowMs }
 	fresh := make([]zone, 0, len(m.zones)+1)
 	for i, old := range m.zones {
 		if !stale(old) || *budget <= 0 {
@@ -241,7 +244,14 @@ func (m *zoneMap) refresh(src source, nowMs int64, budget *int) (done bool) {
 		}
 	}
 	m.zones = fresh
-	return !slices.ContainsFunc(fresh, stale)
+	m.oldestMs, m.newestMs, m.staleMs = math.MaxInt64, math.MinInt64, math.MaxInt64
+	for _, z := range fresh {
+		m.staleMs = min(m.staleMs, z.staleMs)
+		if len(z.counts) > 0 {
+			m.oldestMs, m.newestMs = min(m.oldestMs, z.oldestMs), max(m.newestMs, z.newestMs)
+		}
+	}
+	return m.staleMs > nowMs
 }
 
 // count adds an entry to a zone.
