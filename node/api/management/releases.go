@@ -154,6 +154,9 @@ func (s *Releases) create(c *rest.Request) error {
 }
 
 func (s *Releases) rollback(c *rest.Request, in wire.AppRollback) error {
+	if in.DryRun {
+		c.DryRun()
+	}
 	now, err := s.situation(c)
 	if err != nil {
 		return err
