@@ -82,9 +82,11 @@ func (*fakeCalls) Group(context.Context, string, string, time.Duration) (*events
 	return new(eventspb.GroupInfo), nil
 }
 
-func (*fakeCalls) SetReport(context.Context, string, string, []byte) error { return nil }
+func (*fakeCalls) SetReport(context.Context, string, string, []byte, []byte) error { return nil }
 
-func (*fakeCalls) Report(context.Context, string, string) ([]byte, error) { return nil, nil }
+func (*fakeCalls) Report(context.Context, string, string) (_, _ []byte, _ error) {
+	return nil, nil, nil
+}
 
 func (*fakeCalls) CancelAllRisk(context.Context, string, async.Selector) (string, error) {
 	return "", nil

@@ -619,7 +619,7 @@ components:
     brief:
       name: brief
       in: query
-      description: If true, each release comes without its versions, canaries and triggers.
+      description: If true, each release comes without its versions, canaries and triggers, and each function without its aliases.
       schema: {type: boolean}
     call.status:
       name: status

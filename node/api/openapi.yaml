@@ -920,8 +920,12 @@ paths:
       x-experimental: true
   /v1/apps/{app}/functions:
     get:
+      description: With brief, they lack their aliases.
       operationId: functions
-      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/consistent'}]
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/consistent'}
+        - {$ref: '#/components/parameters/brief'}
       responses:
         "200":
           content:
@@ -2957,8 +2961,9 @@ paths:
       x-experimental: true
   /v1/functions:
     get:
+      description: With brief, they lack their aliases.
       operationId: allFunctions
-      parameters: [{$ref: '#/components/parameters/consistent'}]
+      parameters: [{$ref: '#/components/parameters/consistent'}, {$ref: '#/components/parameters/brief'}]
       responses:
         "200":
           content:
@@ -3668,7 +3673,7 @@ components:
       name: begun
       schema: {type: boolean}
     brief:
-      description: If true, each release comes without its versions, canaries and triggers.
+      description: If true, each release comes without its versions, canaries and triggers, and each function without its aliases.
       in: query
       name: brief
       schema: {type: boolean}
@@ -5330,6 +5335,16 @@ components:
         version: {minimum: 0, type: integer}
       required: [attempt, version, start, took_ms, node, error]
       type: object
+    FailedInput:
+      description: FailedInput is an input of a map that has no attempt left.
+      properties:
+        call:
+          description: '`call` is the ID of its call in the logs. It is empty if the input has failed without a call.'
+          type: string
+        error: {description: '`error` is the beginning of its first line.', type: string}
+        name: {description: '`name` is that of its file or object, or says which line it is.', type: string}
+      required: [name, error]
+      type: object
     Finding:
       description: Finding is the result of one of `covey doctor`'s checks.
       properties:
@@ -5685,7 +5700,9 @@ components:
         maps:
           description: '`maps` selects the groups of maps instead, the latest to report first. They have no further pages.'
           type: boolean
-        name: {description: '`name` selects one group instead.', type: string}
+        name:
+          description: '`name` selects one group instead. Only then does a map''s report have its failed inputs.'
+          type: string
         prefix: {description: '`prefix` selects the groups whose names begin with it.', type: string}
       type: object
     GroupStatus:
@@ -6295,10 +6312,33 @@ components:
           type: array
       required: [items]
       type: object
+    MapCause:
+      description: MapCause counts the failed inputs whose errors begin with the same line, apart from the words with digits.
+      properties:
+        cause: {type: string}
+        count: {type: integer}
+        inputs:
+          description: '`inputs` has the first of them, up to 50.'
+          items: {$ref: '#/components/schemas/FailedInput'}
+          type: array
+      required: [cause, count, inputs]
+      type: object
+    MapFailures:
+      description: MapFailures groups a map's failed inputs by cause. Its JSON has at most 64 KiB.
+      properties:
+        causes:
+          description: '`causes` has the first 20 that the run has met, in that order.'
+          items: {$ref: '#/components/schemas/MapCause'}
+          type: array
+      required: [causes]
+      type: object
     MapReport:
       description: 'MapReport is what a map knows of its run. It counts inputs, while the counts of the map''s group count calls: an input may share a call, need several, or fail without one.'
       properties:
         failed: {type: integer}
+        failures:
+          $ref: '#/components/schemas/MapFailures'
+          description: '`failures` names the failed inputs. A list of several groups leaves it out.'
         function: {type: string}
         last_failure: {description: '`last_failure` names the input that has failed last, and its error.', type: string}
         status:

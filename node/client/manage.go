@@ -125,6 +125,11 @@ func (c *Client) Functions(ctx context.Context, app string) ([]wire.Function, er
 	return list[wire.Function](ctx, c, appPath(app, "functions"))
 }
 
+// BriefFunctions lists the functions of all apps, without their aliases.
+func (c *Client) BriefFunctions(ctx context.Context) ([]wire.Function, error) {
+	return list[wire.Function](ctx, c, "/v1/functions?brief=true")
+}
+
 // BriefReleases is [Client.Releases] without each release's versions, canaries and triggers.
 func (c *Client) BriefReleases(ctx context.Context, app string) ([]wire.Release, error) {
 	return list[wire.Release](ctx, c, appPath(app, "releases")+"?brief=true")

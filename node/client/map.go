@@ -150,6 +150,8 @@ type MapOptions struct {
 	// Failure, if set, gets each failed input at once, before its turn. With final false, it gets
 	// the run's first failed attempt of a call that goes on, and each failed call that Map will make again.
 	Failure func(_ MapResult, final bool)
+	// Label, if set, returns what the run's reports to the cluster call an input. The default is its name, or else its number.
+	Label func(name string, number uint32) string
 	// Progress, if set, is called ten times a second.
 	Progress func(MapProgress)
 	// Total, if set, returns the number of inputs, or 0. The run's group and the cluster's metrics then show all the work that waits.

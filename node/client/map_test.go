@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -500,9 +501,10 @@ func TestMapIsAGroupAndReportsItsInputs(t *testing.T) {
 			options := " low"
 			if hasGroups {
 				want = wire.MapReport{Function: "f", Status: wire.MapFinished, Total: 4, Succeeded: 3, Failed: 1, LastFailure: "input 2: unexpected EOF"}
+				want.Failures = &wire.MapFailures{Causes: []wire.MapCause{{Cause: "unexpected EOF", Count: 1, Inputs: []wire.FailedInput{{Name: "input 2", Error: "unexpected EOF"}}}}}
 				options = "map:run low"
 			}
-			if last := reports[len(reports)-1]; last != want || len(q.options) != 1 || !q.options[options] {
+			if last := reports[len(reports)-1]; !reflect.DeepEqual(last, want) || len(q.options) != 1 || !q.options[options] {
 				t.Errorf("the last report is %+v, and the calls had the options %v", last, q.options)
 			}
 		})

@@ -19,6 +19,7 @@ type mapReporter struct {
 	// group is empty if the cluster is being upgraded from a build without groups.
 	group       string
 	lastFailure string
+	failures    failureList
 	sent        wire.MapReport
 	sentAt      time.Time
 	sending     bool
@@ -27,6 +28,7 @@ type mapReporter struct {
 func (r *mapRun) currentReport(status string) wire.MapReport {
 	report := wire.MapReport{
 		Function: r.Call.Function, Status: status, Succeeded: r.progress.Succeeded, Failed: r.progress.Failed, LastFailure: r.reporter.lastFailure,
+		Failures: r.reporter.failures.snapshot(),
 	}
 	if r.Total != nil {
 		report.Total = r.Total()
@@ -54,10 +56,13 @@ func (r *mapRun) announce(ctx context.Context) error {
 // noteFailure keeps an input's error for the next report.
 func (r *mapRun) noteFailure(item *mapItem) {
 	name := item.Name
-	if name == "" {
+	if r.Label != nil {
+		name = r.Label(item.Name, item.Number)
+	} else if name == "" {
 		name = fmt.Sprint("input ", item.Number)
 	}
-	r.reporter.lastFailure = fmt.Sprintf("%.100s: %.150v", name, item.Err)
+	r.reporter.lastFailure = fmt.Sprintf("%.100s: %.150s", name, errorLine(item.Err))
+	r.reporter.failures.add(name, item.Call, item.Err)
 }
 
 // reportIfDue starts to send a report. The run does not depend on it, and the next one replaces it.

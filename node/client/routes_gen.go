@@ -347,7 +347,7 @@ func (c *Client) AnswerCallback(ctx context.Context, app string, in wire.Callbac
 	return c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/callbacks", in, nil, false)
 }
 
-// AllFunctions lists the functions of all apps that the caller may see.
+// AllFunctions lists the functions of all apps that the caller may see. With brief, they lack their aliases.
 func (c *Client) AllFunctions(ctx context.Context) ([]wire.Function, error) {
 	var out wire.List[wire.Function]
 	err := c.fetch(ctx, "GET", "/v1/functions", nil, &out, true)

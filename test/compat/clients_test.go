@@ -100,7 +100,7 @@ func TestOlderClientKeepsNewerSettings(t *testing.T) {
 		"AWSSDK": "digest packages", "CertificateRequest": "chain key", "DomainRequest": "app",
 		"Grant": "app permissions to", "InstallRequest": "artifacts no_check", "SavedBackup": "bytes location started",
 		"SecretValue": "value", "VotersRequest": "voters",
-		"MapReport": "failed function last_failure status succeeded total updated", // only the map's own command writes it
+		"MapReport": "failed failures function last_failure status succeeded total updated", // only the map's own command writes it
 	} {
 		if untested[body] == fields {
 			delete(untested, body)

@@ -343,6 +343,7 @@ func TestCallerReachesGroupsAndData(t *testing.T) {
 	check(t, err)
 	equal([]any{counts.Succeeded, counts.Failed, counts.Map.Status, counts.Map.Total, counts.Map.Failed}, "[2 1 finished 3 1]")
 	o.expect(true, "last failure", "invocation count --group map:nightly")
+	o.expect(true, "\nline 2 ", "invocation count --group map:nightly")
 
 	queue := caller.NewQueue[string](cl, "data")
 	for _, text := range []string{"draft", "final"} {

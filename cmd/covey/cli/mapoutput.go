@@ -402,5 +402,24 @@ func (s *session) showMap(g *wire.Group) error {
 		t.row("last failure", m.LastFailure)
 	}
 	t.row("calls", fmt.Sprintf("%d running, %d waiting", g.Running, g.Waiting))
-	return t.write(s.env.Stdout)
+	if err := t.write(s.env.Stdout); err != nil || m.Failures == nil {
+		return err
+	}
+	inputs, unnamed := newTable("FAILED INPUT", "CALL", "ERROR"), m.Failed
+	for _, cause := range m.Failures.Causes {
+		for _, in := range cause.Inputs {
+			inputs.row(in.Name, in.Call, in.Error)
+		}
+		if more := cause.Count - len(cause.Inputs); more > 0 {
+			inputs.row(fmt.Sprintf("(%d more)", more), "", cause.Cause)
+		}
+		unnamed -= cause.Count
+	}
+	if unnamed > 0 {
+		inputs.row(fmt.Sprintf("(%d more)", unnamed), "", "other errors")
+	}
+	if _, err := fmt.Fprintln(s.env.Stdout); err != nil {
+		return err
+	}
+	return inputs.write(s.env.Stdout)
 }

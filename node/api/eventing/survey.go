@@ -3,7 +3,6 @@ package eventing
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"io"
 	"maps"
 	"net/http"
@@ -27,6 +26,7 @@ import (
 type Calls interface {
 	Survey(ctx context.Context, app string, q async.SurveyQuery) (async.Survey, error)
 	Groups(ctx context.Context, req *eventspb.ListGroupsRequest) (_ *eventspb.ListGroupsResponse, reports map[string][]byte, _ error)
+	Report(ctx context.Context, app, group string) (report, failures []byte, _ error)
 	Reports(ctx context.Context, app string) ([]*eventspb.Item, error)
 	OpenInput(ctx context.Context, app string, m *eventspb.Message) (io.ReadCloser, error)
 }
@@ -145,10 +145,15 @@ func (s *Messages) surveyGroups(c *rest.Request, in wire.GroupQuery) error {
 	}
 	for _, g := range found.GetGroups() {
 		group := submission.Group(g.GetName(), g.GetInfo())
-		if report := reports[g.GetName()]; len(report) > 0 {
-			if err := json.Unmarshal(report, &group.Map); err != nil {
+		report := reports[g.GetName()]
+		var failures []byte
+		if in.Name != "" && len(report) > 0 {
+			if report, failures, err = s.Calls.Report(c.R.Context(), req.GetApp(), in.Name); err != nil {
 				return err
 			}
+		}
+		if group.Map, err = submission.MapReport(report, failures); err != nil {
+			return err
 		}
 		out.Items = append(out.Items, group)
 	}

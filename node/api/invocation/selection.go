@@ -20,8 +20,8 @@ import (
 // Selection counts groups, and acts on the calls that a selector matches. [async.Calls] implements it.
 type Selection interface {
 	Group(ctx context.Context, app, group string, wait time.Duration) (*eventspb.GroupInfo, error)
-	SetReport(ctx context.Context, app, group string, report []byte) error
-	Report(ctx context.Context, app, group string) ([]byte, error)
+	SetReport(ctx context.Context, app, group string, report, failures []byte) error
+	Report(ctx context.Context, app, group string) (report, failures []byte, _ error)
 	CancelAllRisk(ctx context.Context, app string, sel async.Selector) (risk string, err error)
 	CancelAll(ctx context.Context, app string, sel async.Selector) (int, error)
 	RedriveAll(ctx context.Context, app string, sel async.Selector) (int, error)
@@ -67,9 +67,9 @@ func (s *Handler) getGroup(c *rest.Request) error {
 		return err
 	}
 	out := submission.Group(group, info)
-	report, err := s.Async.Report(c.R.Context(), app, group)
-	if err == nil && report != nil {
-		err = json.Unmarshal(report, &out.Map)
+	report, failures, err := s.Async.Report(c.R.Context(), app, group)
+	if err == nil {
+		out.Map, err = submission.MapReport(report, failures)
 	}
 	if err != nil {
 		return err
@@ -77,13 +77,18 @@ func (s *Handler) getGroup(c *rest.Request) error {
 	return c.Reply(http.StatusOK, out)
 }
 
-// maxReport limits a map's report, in bytes.
+// maxReport limits a map's report without its failed inputs, in bytes.
 const maxReport = 8 << 10
 
 // reportMap serves PUT …/groups/{group}/map.
 func (s *Handler) reportMap(c *rest.Request, in wire.MapReport) error {
 	group := c.R.PathValue("group")
 	in.Updated = s.Clock.Now().UTC()
+	var failures []byte
+	if in.Failures != nil {
+		failures, _ = json.Marshal(in.Failures) // it has only strings and integers
+		in.Failures = nil
+	}
 	report, err := json.Marshal(in)
 	if err := errors.Join(err, wire.CheckGroup(group)); err != nil {
 		return rest.BadRequest(err.Error())
@@ -95,8 +100,10 @@ func (s *Handler) reportMap(c *rest.Request, in wire.MapReport) error {
 		return rest.BadRequest("a count must not be negative")
 	case len(report) > maxReport:
 		return rest.BadRequest(fmt.Sprintf("the report has %d bytes; the limit is %d", len(report), maxReport))
+	case len(failures) > wire.MaxMapFailures:
+		return rest.BadRequest(fmt.Sprintf("the report's failures have %d bytes; the limit is %d", len(failures), wire.MaxMapFailures))
 	}
-	if err := s.Async.SetReport(c.R.Context(), string(rest.AppOf(c.R)), group, report); err != nil {
+	if err := s.Async.SetReport(c.R.Context(), string(rest.AppOf(c.R)), group, report, failures); err != nil {
 		return err
 	}
 	return c.NoContent()

@@ -85,15 +85,15 @@ type Functions struct {
 func (s *Functions) Routes() []rest.Route {
 	const function = "/v1/apps/{app}/functions/{name}"
 	return slices.Concat(s.aliasRoutes(), s.advisoryRoutes(), []rest.Route{
-		// AllFunctions lists the functions of all apps that the caller may see.
+		// AllFunctions lists the functions of all apps that the caller may see. With brief, they lack their aliases.
 		{
 			Method: "GET", Path: "/v1/functions", Action: auth.Read, On: rest.OnVisible, Handle: s.listFunctions,
-			Out: wire.List[wire.Function]{}, Params: "consistent",
+			Out: wire.List[wire.Function]{}, Params: "consistent brief",
 		},
-		// Functions lists the functions of an app.
+		// Functions lists the functions of an app. With brief, they lack their aliases.
 		{
 			Method: "GET", Path: "/v1/apps/{app}/functions", Action: auth.Read, Handle: s.listFunctions,
-			Out: wire.List[wire.Function]{}, Params: "consistent",
+			Out: wire.List[wire.Function]{}, Params: "consistent brief",
 		},
 		// Deploy creates a new version of a function. The cluster deduplicates deploys by request ID. With 422, nothing
 		// has changed: the version failed to start (check_failed), has known vulnerabilities (vulnerable), or no node can
@@ -168,11 +168,18 @@ func (s *Functions) Routes() []rest.Route {
 
 // listFunctions serves GET /v1/functions and GET /v1/apps/{app}/functions.
 func (s *Functions) listFunctions(c *rest.Request) error {
-	view := c.View()
-	out := wire.List[wire.Function]{Items: []wire.Function{}}
-	for _, f := range view.Functions(state.AppName(c.R.PathValue("app"))) {
+	q, describe := c.Query(), functionOf
+	if q.Bool("brief") {
+		describe = briefFunction
+	}
+	if q.Err != nil {
+		return q.Err
+	}
+	all := c.View().Functions(state.AppName(c.R.PathValue("app")))
+	out := wire.List[wire.Function]{Items: make([]wire.Function, 0, len(all))}
+	for _, f := range all {
 		if c.Caller.Sees(f.App) {
-			out.Items = append(out.Items, functionOf(f))
+			out.Items = append(out.Items, describe(f))
 		}
 	}
 	return c.Reply(http.StatusOK, out)

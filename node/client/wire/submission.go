@@ -112,9 +112,38 @@ type MapReport struct {
 	Failed    int `json:"failed"`
 	// LastFailure names the input that has failed last, and its error.
 	LastFailure string `json:"last_failure,omitempty"`
+	// Failures names the failed inputs. A list of several groups leaves it out.
+	Failures *MapFailures `json:"failures,omitempty"`
 	// Updated is when the cluster got the report. A running map reports at least once a minute.
 	Updated time.Time `json:"updated,omitzero"`
 }
+
+// MapFailures groups a map's failed inputs by cause. Its JSON has at most 64 KiB.
+type MapFailures struct {
+	// Causes has the first 20 that the run has met, in that order.
+	Causes []MapCause `json:"causes"`
+}
+
+// MapCause counts the failed inputs whose errors begin with the same line, apart from the words with digits.
+type MapCause struct {
+	Cause string `json:"cause"`
+	Count int    `json:"count"`
+	// Inputs has the first of them, up to 50.
+	Inputs []FailedInput `json:"inputs"`
+}
+
+// FailedInput is an input of a map that has no attempt left.
+type FailedInput struct {
+	// Name is that of its file or object, or says which line it is.
+	Name string `json:"name"`
+	// Call is the ID of its call in the logs. It is empty if the input has failed without a call.
+	Call string `json:"call,omitempty"`
+	// Error is the beginning of its first line.
+	Error string `json:"error"`
+}
+
+// MaxMapFailures limits the JSON of [MapFailures], in bytes.
+const MaxMapFailures = 64 << 10
 
 // The values of [MapReport.Status].
 const (

@@ -69,7 +69,7 @@ type SurveyItem struct {
 type GroupQuery struct {
 	// Prefix selects the groups whose names begin with it.
 	Prefix string `json:"prefix,omitempty"`
-	// Name selects one group instead.
+	// Name selects one group instead. Only then does a map's report have its failed inputs.
 	Name string `json:"name,omitempty"`
 	// Maps selects the groups of maps instead, the latest to report first. They have no further pages.
 	Maps bool `json:"maps,omitempty"`
