@@ -199,7 +199,7 @@ func TestIntegrationConsoleRetriesCallsAndRunsNoObject(t *testing.T) {
 func TestIntegrationConsoleShowsTheWork(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	for _, scenes := range []string{"failures waiting", "map queues", "objects tables", "versions durable nodes"} {
+	for _, scenes := range []string{"failures waiting", "map queues", "counting", "objects tables", "versions durable nodes"} {
 		t.Run(scenes, func(t *testing.T) { playScenes(t, "", "looks "+scenes) })
 	}
 	t.Run("over HTTPS", func(t *testing.T) { playScenes(t, "https", "failures objects") })

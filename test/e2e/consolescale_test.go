@@ -19,8 +19,15 @@ import (
 	"github.com/covey-dev/covey/test/testenv"
 )
 
+// busyConsole is the console of a node with a backlog.
+type busyConsole struct {
+	*visitor
+	// halfway is when the node had accepted half of the waiting calls. It replaces HALFWAY in a path.
+	halfway time.Time
+}
+
 // newBusyConsole returns the console of a new node with the given numbers of functions, waiting calls and dead letters.
-func newBusyConsole(b *testing.B, functions, waiting, dead int) *visitor {
+func newBusyConsole(b *testing.B, functions, waiting, dead int) *busyConsole {
 	c := newCluster(b, 1)
 	for function, trigger := range map[string]wire.TriggerSpec{"waits": {Paused: true}, "fails": {Attempts: 1, MaxConcurrency: 64, Adaptive: new(false)}} {
 		c.deploy(function, wire.FunctionSpec{})
@@ -35,6 +42,7 @@ func newBusyConsole(b *testing.B, functions, waiting, dead int) *visitor {
 		c.t.Fatal(err)
 	}
 	var work errgroup.Group
+	var halfway time.Time
 	work.SetLimit(8)
 	for i := 2; i < functions; i++ {
 		work.Go(func() error {
@@ -44,6 +52,9 @@ func newBusyConsole(b *testing.B, functions, waiting, dead int) *visitor {
 	}
 	for function, count := range map[string]int{"waits": waiting, "fails": dead} {
 		for from := 0; from < count; from += 250 {
+			if function == "waits" && from <= count/2 {
+				halfway = time.Now()
+			}
 			work.Go(func() error {
 				in := wire.Submissions{Key: fmt.Sprint(function, from)}
 				for i := from; i < min(from+250, count); i++ {
@@ -67,19 +78,23 @@ func newBusyConsole(b *testing.B, functions, waiting, dead int) *visitor {
 		return err
 	})
 	admin, _ := c.visit(b, c.token)
-	return admin
+	return &busyConsole{admin, halfway}
 }
 
-// timePage returns the time until a page is complete.
-func (v *visitor) timePage(path string) time.Duration {
+// timePage loads a page until it is complete. It returns the time until then, and that of the slowest load.
+func (v *busyConsole) timePage(path string) (complete, slowest time.Duration) {
+	path = strings.Replace(path, "HALFWAY", v.halfway.UTC().Format(time.RFC3339Nano), 1)
 	start := time.Now()
 	await(v.t, 10*time.Minute, path+" is complete", func() error {
-		if body := v.expect("GET", path, "", 200, ""); strings.Contains(body, "Counting") || strings.Contains(body, "This part is missing") {
+		asked := time.Now()
+		body := v.expect("GET", path, "", 200, "")
+		slowest = max(slowest, time.Since(asked))
+		if strings.Contains(body, "Counting") || strings.Contains(body, "This part is missing") {
 			return fmt.Errorf("it shows %s", body)
 		}
 		return nil
 	})
-	return time.Since(start)
+	return time.Since(start), slowest
 }
 
 // BenchmarkConsolePages prints each page's time with a handful of functions and calls, and with very many. Run it with -benchtime 1x.
@@ -88,22 +103,27 @@ func BenchmarkConsolePages(b *testing.B) {
 	small, large := newBusyConsole(b, 5, 5, 5), newBusyConsole(b, 300, 1_000_000, 100_000)
 	pages := []string{
 		"", "functions", "functions/default/fails", "calls?app=default&status=ready", "calls?app=default&status=failed", "calls?app=default&status=succeeded",
-		"calls?app=default&status=ready&group=customer-1", "calls?app=default&status=failed&since=2020-01-01T00:00", "calls/default?id=waits-0000003", "groups?app=default",
+		"calls?app=default&status=ready&group=customer-1", "calls?app=default&status=failed&since=2020-01-01T00:00", "calls?app=default&status=ready&since=HALFWAY",
+		"calls/default?id=waits-0000003", "groups?app=default",
 		"queues", "queues/default/async/waits?status=ready", "queues/default/async/fails?status=failed", "actions/retry?app=default",
 		"releases", "tables", "buckets", "domains", "secrets", "nodes", "activity", "usage",
 	}
 	table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "page\thandful\tmany\tratio\tfirst of many")
+	fmt.Fprintln(table, "page\thandful\tmany\tratio\tfirst complete\tslowest load until then")
 	worst := 0.0
 	for _, path := range pages {
-		few, first := small.timePage(path), large.timePage(path)
+		few, _ := small.timePage(path)
+		first, slowest := large.timePage(path)
 		many := first
 		for range 30 {
-			few, many = min(few, small.timePage(path)), min(many, large.timePage(path))
+			ofFew, _ := small.timePage(path)
+			ofMany, _ := large.timePage(path)
+			few, many = min(few, ofFew), min(many, ofMany)
 		}
 		ratio := many.Seconds() / few.Seconds()
 		worst = max(worst, ratio)
-		fmt.Fprintf(table, "/%s\t%v\t%v\t%.1f\t%v\n", path, few.Round(10*time.Microsecond), many.Round(10*time.Microsecond), ratio, first.Round(time.Millisecond))
+		fmt.Fprintf(table, "/%s\t%v\t%v\t%.1f\t%v\t%v\n", path, few.Round(10*time.Microsecond), many.Round(10*time.Microsecond), ratio,
+			first.Round(time.Millisecond), slowest.Round(time.Millisecond))
 	}
 	_ = table.Flush()
 	b.ReportMetric(worst, "worst-ratio")

@@ -186,7 +186,11 @@ func describeHold(h *eventspb.Hold) (heldBy, text string) {
 	case eventspb.Hold_REASON_PAUSED:
 		return "paused", "its trigger is paused"
 	case eventspb.Hold_REASON_MAX_IN_FLIGHT:
-		return "concurrency", fmt.Sprintf("%v are in progress, the most that maxConcurrency or maxInstances allow on these nodes", h.GetLimit())
+		verb := "are"
+		if h.GetLimit() == 1 {
+			verb = "is"
+		}
+		return "concurrency", fmt.Sprintf("%v %s in progress, the most that maxConcurrency or maxInstances allow on these nodes", h.GetLimit(), verb)
 	case eventspb.Hold_REASON_RATE:
 		return "rate", fmt.Sprintf("the function's rate is %v a second", h.GetLimit())
 	case eventspb.Hold_REASON_GROUP_CONCURRENCY:

@@ -95,7 +95,9 @@ func confirm(r *request) (*page, error) {
 		return nil, problem(http.StatusForbidden, wire.CodeDenied, "your token lacks the %s scope", a.scope)
 	}
 	d, err := a.plan(r)
-	if err != nil {
+	if errors.Is(err, errCounting) && r.Method != http.MethodPost {
+		return &page{template: "counting", Title: "Counting what this would affect…", reloads: true}, nil
+	} else if err != nil {
 		return nil, err
 	}
 	if back := r.params.Get("back"); isPage(back) {

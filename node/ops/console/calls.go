@@ -226,7 +226,8 @@ func calls(r *request) (*page, error) {
 		Apps   []string
 		Groups part[[]groupRow]
 		// Held has the queues of calls that something holds back.
-		Held part[[]queueRow]
+		Held   part[[]queueRow]
+		Inputs *failedInputs
 	}
 	apps, redirect, err := r.chooseApp()
 	app := r.params.Get("app")
@@ -250,13 +251,26 @@ func calls(r *request) (*page, error) {
 	})
 	load(r, &d.Held, func(ctx context.Context) ([]queueRow, error) { return r.queues(ctx, []string{app}) })
 	r.loading.Wait()
+	function := sel.Function
+	ofMap := sel.Group != "" && len(d.Groups.V) == 1 && d.Groups.V[0].Map != nil
+	if ofMap {
+		function = d.Groups.V[0].Map.Function
+	}
+	noneWaits := !d.Work.Survey.V.Counting && d.Work.Survey.V.Counts["ready"] == 0
 	d.Held.V = first(slices.DeleteFunc(d.Held.V, func(q queueRow) bool {
-		return q.Kind != "async" || q.Ready == 0 || q.Remedy() == "" || sel.Function != "" && q.Name != sel.Function
+		unrelated := q.Kind != "async" || noneWaits || function != "" && q.Name != function
+		return unrelated || q.Ready == 0 || q.Remedy() == ""
 	}), 3)
 	p := &page{template: "calls", Section: "Calls", Command: covey("invocation list --async").selecting(app, sel), Data: &d}
 	p.Title, p.Tone = d.Work.headline()
-	if sel.Group != "" && len(d.Groups.V) == 1 && d.Groups.V[0].Map != nil {
-		p.Title = d.Groups.V[0].headline()
+	if ofMap {
+		run := d.Groups.V[0]
+		d.Inputs = run.failedInputs(r.params)
+		p.Title = run.headline()
+		p.Command = covey("invocation count").flags("app", app, "group", sel.Group) + "; " + p.Command
+		if run.Failures > 0 {
+			p.Tone = "warn"
+		}
 	}
 	return p, d.Work.finish()
 }

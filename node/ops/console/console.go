@@ -122,6 +122,8 @@ type page struct {
 	// send, if set, writes a download instead. It returns an error only if it has written nothing.
 	send   func(http.ResponseWriter) error
 	status int
+	// reloads makes the browser ask for the whole page again after a second.
+	reloads bool
 
 	// Title is the page's answer. Tone is "bad", "warn" or empty.
 	Title, Tone string
@@ -201,6 +203,9 @@ func (c *Console) signedIn(build func(*request) (*page, error)) http.Handler {
 		if p.location != "" {
 			http.Redirect(w, r, p.location, http.StatusSeeOther)
 			return
+		}
+		if p.reloads {
+			w.Header().Set("Refresh", "1")
 		}
 		p.SignedIn, p.Scopes = true, scopes
 		c.render(w, r, p)

@@ -38,6 +38,14 @@ func browse(t *testing.T, target string) string {
 		},
 		"/v1/apps/shop/sources/bucket/files": wire.Source{App: "shop", Name: "files"},
 
+		"/v1/apps/shop/survey": wire.Survey{Counting: true},
+		"/v1/apps/shop/survey/groups": wire.Groups{Items: []wire.Group{{Group: "map:nightly", Failed: 70, Total: 70, Map: &wire.MapReport{
+			Function: "invoice", Status: wire.MapFinished, Total: 70, Failed: 70, Failures: &wire.MapFailures{Causes: []wire.MapCause{
+				{Cause: "invalid JSON", Count: 1, Inputs: []wire.FailedInput{{Name: "<b>.json", Error: "invalid JSON"}}},
+				{Cause: "KeyError: #", Count: 60, Inputs: []wire.FailedInput{{Name: "line 7", Call: "c7", Error: "KeyError: 7"}}},
+			}},
+		}}}},
+
 		"/v1/apps":              wire.List[wire.App]{Items: []wire.App{{Name: "shop"}}},
 		"/v1/apps/shop/secrets": wire.List[wire.Secret]{Items: []wire.Secret{{App: "shop", Name: "stripe", UsedBy: []string{"invoice"}}}},
 		"/v1/domains":           wire.List[wire.Domain]{Items: []wire.Domain{{Name: "shop.example.com", Problem: "no DNS record"}}},
@@ -61,7 +69,7 @@ func browse(t *testing.T, target string) string {
 		}
 		_ = json.NewEncoder(w).Encode(replies[r.URL.Path])
 	})
-	c := New(Config{API: api, APIPort: "7070", Now: time.Now, Check: func(string) (Scopes, error) { return Scopes{Deploy: true}, nil }})
+	c := New(Config{API: api, APIPort: "7070", Now: time.Now, Check: func(string) (Scopes, error) { return Scopes{Invoke: true, Deploy: true}, nil }})
 	w, r := httptest.NewRecorder(), httptest.NewRequest("GET", Prefix+target, nil)
 	r.AddCookie(&http.Cookie{Name: cookieName(r), Value: c.sessions.issue("token", now.Add(time.Hour))})
 	c.ServeHTTP(w, r)
@@ -78,6 +86,11 @@ func TestPagesLeadToTheFailingFunction(t *testing.T) {
 		{"functions/shop/invoice", "<vat>", []string{"is failing", "KeyError: &lt;vat&gt;", "invocations/r2", "<h2>Traffic"}},
 		{"functions/shop/invoice", "<h2>Logs", []string{`?tab=overview" aria-current`, "up to 5", "up to 70 MiB"}},
 		{"functions/shop/invoice?tab=settings", "<h2>Traffic", []string{"is failing", "env REGION", "max instances", "731"}},
+		{"calls?app=shop&status=failed&group=map:nightly", "Retry failed", []string{
+			"70 failed inputs", "--retry</span> nightly", "KeyError: #", "60", "Other causes", "9", "&lt;b&gt;.json", "request=c7", "line 7", "named 2 of them",
+		}},
+		{"calls?app=shop&status=failed&group=map:nightly&input_cause=invalid+JSON", "line 7", []string{"1 failed input<", "&lt;b&gt;.json"}},
+		{"actions/retry?app=shop", "<button class=\"primary", []string{"Counting what this would affect"}},
 		{"nodes", "up to 97", []string{"<h2>CPU", "up to 85%", "up to 12%"}},
 		{"domains", "covey.yaml", []string{"1 with a problem", "shop.example.com", "no DNS record"}},
 		{"secrets", "lacks", []string{"1 secret.", "stripe", "invoice"}},

@@ -21,10 +21,16 @@ func formats(s Scopes) template.FuncMap {
 		"firstLine": firstLine, "clip": clip, "excerpt": excerpt, "name": visible, "stage": stageLabel, "stamp": stamp, "share": share, "live": liveAlias, "isPage": isPage,
 		"cause":  func(text string) string { return strings.TrimPrefix(text, "function: ") },
 		"pieces": func(text string) []string { return strings.Split(text, "`") },
+		"words":  func(command any) []string { return strings.Split(fmt.Sprint(command), " ") },
+		"isFlag": isFlag,
+		"source": triggerSource,
 		"odd":    func(i int) bool { return i%2 == 1 },
 		"list":   func(items ...any) []any { return items },
 	}
 }
+
+// isFlag reports whether a word of a command is a long flag. A user's text that is too wide for a phone is none.
+func isFlag(word string) bool { return strings.HasPrefix(word, "--") && len(word) <= 24 }
 
 // clip returns the first characters of a text, and an ellipsis if it has more.
 func clip(most int, text string) string {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
 	"net/url"
@@ -29,25 +30,26 @@ func functions(r *request) (*page, error) {
 		Pager     pager
 	}
 	d.Traffic.load(r, "", "")
-	load(r, &d.All, func(ctx context.Context) ([]wire.Function, error) { return r.api.Functions(ctx, "") })
+	load(r, &d.All, r.api.BriefFunctions)
 	load(r, &d.Triggers, func(ctx context.Context) ([]wire.Trigger, error) { return r.api.Triggers(ctx, "", "") })
 	r.loading.Wait()
 	d.Functions = d.Traffic.rank(d.All.V)
-	r.addAddresses(d.Functions, d.Triggers.V)
 	p := &page{template: "functions", Section: "Functions", Title: plural(len(d.Functions), "function"), Data: &d}
 	if failing := slices.DeleteFunc(slices.Clone(d.Functions), func(f *functionRow) bool { return f.Failing == 0 }); len(failing) > 0 {
 		p.Title = fmt.Sprintf("%s, %d failing", p.Title, len(failing))
 		p.Tone = "bad"
 	}
-	var apps []string
+	apps := map[string]bool{}
 	for _, f := range d.All.V {
-		apps = append(apps, f.App)
+		apps[f.App] = true
 	}
-	p.Command = "covey function list --all; " + covey("invocation stats").flags("since", d.Traffic.Range).inEach(slices.Compact(slices.Sorted(slices.Values(apps))))
+	p.Command = "covey function list --all; " + covey("invocation stats").flags("since", d.Traffic.Range).inEach(slices.Sorted(maps.Keys(apps)))
 	if d.Search = r.params.Get("search"); d.Search != "" {
+		r.addAddresses(d.Functions, d.Triggers.V)
 		d.Functions = slices.DeleteFunc(d.Functions, func(f *functionRow) bool { return !f.matches(d.Search) })
 	}
 	d.Functions, d.Pager = pageOf(r.params, d.Functions)
+	r.addAddresses(d.Functions, d.Triggers.V)
 	return p, d.All.Err
 }
 
@@ -216,6 +218,31 @@ func (d *functionData) headline(live wire.Alias) (title, tone string) {
 		tone = "warn"
 	}
 	return title, tone
+}
+
+// triggerSource says what a trigger reacts to, with the words of the manifest.
+func triggerSource(t wire.Trigger) string {
+	if t.Async {
+		return "background calls"
+	}
+	for _, source := range [][2]string{
+		{"route", t.Route},
+		{"schedule", t.Schedule},
+		{"queue", t.Queue},
+		{"topic", t.Topic},
+		{"bus", t.Bus},
+		{"stream", t.Stream},
+		{"bucket", t.Bucket},
+		{"table", t.Table},
+		{"kafka", t.Kafka},
+		{"jetstream", t.Jetstream},
+		{"postgres", t.Postgres},
+	} {
+		if source[1] != "" {
+			return source[0] + " " + source[1]
+		}
+	}
+	return ""
 }
 
 // address is where a route serves a function. Link is empty unless a browser can open it as it is.

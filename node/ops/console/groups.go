@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
+	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -47,6 +49,44 @@ func (g groupRow) headline() string {
 		verb = "has"
 	}
 	return fmt.Sprintf("The map of %s is %s: %s%s inputs are done, and %s %s failed.", g.Map.Function, g.State, number(g.Done), all, number(g.Failures), verb)
+}
+
+// failedInputs lists the inputs of a map that have no attempt left.
+type failedInputs struct {
+	App, Function string
+	// Run is the name that the map's command takes.
+	Run    string
+	Causes []wire.MapCause
+	// Cause is the one that the page selects, or empty. Count inputs have it, and Named of those are on the list's pages.
+	Cause        string
+	Count, Named int
+	// Others is how many inputs have a cause that the map has not reported.
+	Others int
+	Rows   []wire.FailedInput
+	Pager  pager
+}
+
+// failedInputs returns nil unless the group is a map with failures.
+func (g groupRow) failedInputs(p params) *failedInputs {
+	if g.Map == nil || g.Map.Failures == nil {
+		return nil
+	}
+	f := &failedInputs{App: g.App, Function: g.Map.Function, Run: strings.TrimPrefix(g.Group.Group, client.MapGroup("")), Cause: p.Get("input_cause"), Others: g.Map.Failed}
+	f.Causes = slices.SortedStableFunc(slices.Values(g.Map.Failures.Causes), func(a, b wire.MapCause) int { return cmp.Compare(b.Count, a.Count) })
+	for _, c := range g.Map.Failures.Causes { // in the order of the report, so that a row stays on its page while the counts change
+		f.Others -= c.Count
+		if f.Cause == "" || c.Cause == f.Cause {
+			f.Count += c.Count
+			f.Rows = append(f.Rows, c.Inputs...)
+		}
+	}
+	f.Others = max(f.Others, 0)
+	if f.Cause == "" {
+		f.Count += f.Others
+	}
+	f.Named = len(f.Rows)
+	f.Rows, f.Pager = pageOf(p, f.Rows)
+	return f
 }
 
 func (r *request) groups(ctx context.Context, app string, q wire.GroupQuery) (rows []groupRow, _ pager, _ error) {

@@ -168,9 +168,11 @@ type functionRow struct {
 // rank returns the functions, the most troubled first.
 func (t *traffic) rank(functions []wire.Function) []*functionRow {
 	all := make([]*functionRow, len(functions))
-	byName := map[[2]string]*functionRow{}
+	rows := make([]functionRow, len(functions))
+	byName := make(map[[2]string]*functionRow, len(functions))
 	for i, f := range functions {
-		all[i] = &functionRow{Function: f}
+		rows[i].Function = f
+		all[i] = &rows[i]
 		byName[[2]string{f.App, f.Name}] = all[i]
 	}
 	for _, p := range slices.Backward(t.Problems.V) { // the most urgent one wins

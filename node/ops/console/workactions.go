@@ -2,6 +2,7 @@ package console
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -13,11 +14,14 @@ import (
 // This file has the actions on calls and on the messages of queues. Their counts move all the time, so an answer counts
 // unless it would now affect more than the dialog has said.
 
+// errCounting means that a dialog cannot say yet how many it would affect. It is over within seconds.
+var errCounting = errors.New("nothing was changed, because Covey is still counting the calls; try again in a moment")
+
 // count surveys what an action would affect.
 func (r *request) count(q wire.SurveyQuery) (*wire.Survey, error) {
 	found, err := r.api.Survey(r.Context(), r.params.Get("app"), q)
 	if err == nil && found.Counting {
-		return nil, problem(http.StatusServiceUnavailable, wire.CodeUnavailable, "the calls are still being counted; reload this page in a moment")
+		return nil, errCounting
 	}
 	return found, err
 }

@@ -45,6 +45,8 @@ async function inspect(page, name, screenshots) {
 async function tabThrough(page, name) {
 	const count = await page.evaluate(() => {
 		document.addEventListener('htmx:confirm', window.hold = (e) => e.preventDefault());
+		window.folded = [...document.querySelectorAll('details:not([open])')];
+		for (const details of window.folded) details.open = true;
 		const all = [...document.querySelectorAll('a, button, select, textarea, summary, input:not([type=hidden])')];
 		window.unreached = new Set(all);
 		document.addEventListener('focusin', ({ target }) => getComputedStyle(target).outlineStyle !== 'none' && window.unreached.delete(target));
@@ -57,6 +59,7 @@ async function tabThrough(page, name) {
 	assert.deepEqual(await page.evaluate(() => [...window.unreached].filter((e) => e.isConnected).map((e) => e.outerHTML)), [], name);
 	await page.evaluate(() => {
 		document.activeElement.blur();
+		for (const details of window.folded) details.open = false;
 		getSelection().removeAllRanges();
 		document.removeEventListener('htmx:confirm', window.hold);
 	});

@@ -174,6 +174,7 @@ const scenes = {
 		await act(link('Cancel', row('OSError')), /^Cancel 1 retrying call of slow with the cause/, 'Cancelled 1 call.');
 
 		// A refresh keeps the focus and a typed filter, and the page says when it holds back.
+		await page.getByText('More filters').press('Enter');
 		await page.getByLabel('Error type').fill('typed');
 		await page.locator('#held').waitFor();
 		await link('All groups and maps').focus();
@@ -198,10 +199,26 @@ const scenes = {
 		await see('h1', 'was cancelled');
 	},
 
+	// The backlog is more than one request counts.
+	async counting() {
+		await deploy('later', 'triggers: {postponed: {async: true}}');
+		await covey('trigger', 'pause', 'shop/postponed');
+		for (const batch of range(50)) await submit('later', `many${batch}`, range(250).map(() => ({})), { group: 'many' });
+		const first = await page.request.get(`${origin}/console/actions/cancel?app=shop&group=many&drawn=2999-01-01T00:00`);
+		assert.match(await first.text(), /Counting what this would affect/);
+		assert.equal(first.headers().refresh, '1');
+		await open('calls?app=shop&function=later&status=ready');
+		await see('h1', '12,500 waiting');
+		await page.goto(first.url());
+		await see('h1', 'Cancel 12,500 unfinished calls');
+	},
+
 	async map() {
 		await deploy('resize', 'triggers: {resizing: {async: true, maxConcurrency: 2, attempts: 1}}');
 		const inputs = `${process.env.HOME}/inputs.jsonl`;
-		fs.writeFileSync(inputs, range(2000).map((n) => `${JSON.stringify(n === 1 ? { fail: 'value', n } : { hold: 0.3 })}\n`).join(''));
+		const failing = { 1: { fail: 'os', n: '<img src=x onerror="window.injected=1">' } };
+		for (const n of range(30)) failing[n + 5] = { fail: 'value', n };
+		fs.writeFileSync(inputs, range(2000).map((n) => `${JSON.stringify(failing[n] ?? { hold: 0.3 })}\n`).join(''));
 		const map = spawn(binary, ['--data-dir', dataDir, 'map', 'shop/resize', inputs], { stdio: 'ignore' });
 		try {
 			await open('');
@@ -210,8 +227,17 @@ const scenes = {
 			assert.doesNotMatch(await page.innerText('main'), /dlq redrive/);
 			await look('overview-map');
 			await follow(page.locator('#groups th a'));
-			await see('h1', /^The map of resize is running: \d+ of 2,000 inputs are done, and 1 has failed/);
+			await see('h1', /^The map of resize is running: \d+ of 2,000 inputs are done, and 31 have failed/);
+			await see('#input-causes tbody', /ValueError: order # is bad\s*30.*OSError: order <img src=x # is bad\s*1/s);
+			await see('#input-list tr', /line 2\s*OSError: order <img src=x onerror="window.injected=1"> is bad/);
+			assert.match(await printed(), /line 35 .*ValueError: order 29 is bad/);
 			await look('calls-map');
+			await follow(link('ValueError: order # is bad', page.locator('#inputs')));
+			await see('#inputs h2', '30 failed inputs');
+			await follow(link('Next page', page.locator('#inputs')));
+			assert.equal(await page.locator('#input-list tbody tr').count(), 5);
+			await follow(link('line 35'));
+			await see('.logs', 'about to fail');
 		} finally {
 			map.kill();
 			if (map.exitCode === null) await once(map, 'exit');
@@ -360,6 +386,11 @@ const scenes = {
 			await follow(on.locator('main button'));
 		};
 		await open('functions/shop/cart?tab=versions');
+		for (const [name, shows] of [['versions', 'Version 2'], ['test', 'lacks the invoke scope']]) {
+			await open(`functions/shop/cart?tab=${name}`, reader);
+			await see('main', shows, reader);
+			assert.equal(await reader.locator('main button').count(), 0, `a reader is offered a form on the tab ${name}`);
+		}
 		await shift(page, '50', '2');
 		await see('#canary', '50% of calls');
 		await call(30);
@@ -382,6 +413,9 @@ const scenes = {
 		await open('releases');
 		assert.match(await printed(), /cart/);
 		await look('releases');
+		await tab.goto(origin + await link('Roll back to this').getAttribute('href'));
+		await open('activity?search=rollback', tab);
+		assert.doesNotMatch(await tab.innerText('main'), /create rollback/, 'a question alone is no change');
 		await act(link('Roll back to this', row('version 1 -> 3')), /^Return shop from release \d+ to release/, 'has returned to release');
 
 		await open('functions/shop/cart?tab=test');

@@ -35,6 +35,9 @@ function drawChart(element) {
 		cpu: (n) => `${n}%`,
 	}[kind] ?? short;
 	const top = (max) => kind === 'cpu' ? 100 : Math.max(max * 1.1, kind === 'latency' ? 1 : 4);
+	const decades = (from) => [...Array(12).keys()].flatMap((power) => [1, 2, 5].map((n) => n * from * 10 ** power));
+	// Counts get whole ticks, and ages those of a clock.
+	const incrs = kind === 'age' ? [1, 2, 5, 10, 30, 60, 120, 300, 600, 1800, ...decades(3600)] : decades(kind === 'latency' ? 0.1 : 1);
 	const axis = { stroke: color('muted'), font: '12px system-ui', ticks: { show: false }, grid: { show: false } };
 	const series = (label, i) => {
 		const stroke = color(kind === 'errors' ? 'bad' : i === names.length - 1 ? 'accent' : 'edge');
@@ -68,7 +71,7 @@ function drawChart(element) {
 		scales: { x: { range: (u, min, max) => [min - step, max + step] }, y: { range: (u, min, max) => [0, top(max)] } },
 		axes: [
 			{ ...axis, size: 24, space: 70, values: (u, ticks) => ticks.map(time) },
-			{ ...axis, size: 64, grid: { stroke: color('line'), width: 1 }, values: (u, ticks) => ticks.map(amount) },
+			{ ...axis, size: 64, incrs, grid: { stroke: color('line'), width: 1 }, values: (u, ticks) => ticks.map(amount) },
 		],
 		series: [{}, ...names.map(series)],
 		hooks: { draw: [drawMarks], setCursor: [describe] },
