@@ -2,6 +2,7 @@ package client
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -63,7 +64,14 @@ func (l *failureList) snapshot() *wire.MapFailures {
 
 // errorLine returns the first line of an error, which begins with its type if the handler has raised it.
 func errorLine(failure error) string {
-	line, _, _ := strings.Cut(strings.TrimPrefix(failure.Error(), "function error: "), "\n")
+	text := failure.Error()
+	if e, ok := errors.AsType[*Error](failure); ok && e.Problem.Error != nil {
+		text = e.Problem.Error.Message
+		if e.Problem.Error.Type != "" {
+			text = e.Problem.Error.Type + ": " + text
+		}
+	}
+	line, _, _ := strings.Cut(text, "\n")
 	return line
 }
 

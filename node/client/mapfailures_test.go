@@ -2,7 +2,6 @@ package client
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -12,12 +11,15 @@ import (
 
 func TestFrequentFailuresDoNotHideARareCause(t *testing.T) {
 	t.Parallel()
+	raised := func(message string) error {
+		return &Error{Problem: wire.Problem{Error: &wire.FunctionError{Type: "S3Error", Message: message}}}
+	}
 	var l failureList
 	for i := range 1000 {
-		l.add(fmt.Sprint("line ", i), nil, fmt.Errorf("function error: S3Error: order %d has HTTP 503\nat line 3", i))
+		l.add(fmt.Sprint("line ", i), nil, raised(fmt.Sprintf("order %d has HTTP 503\nat line 3", i)))
 	}
 	before := l.snapshot()
-	l.add("last", &wire.Invocation{ID: "call"}, errors.New("function error: S3Error: order 7 has HTTP 429"))
+	l.add("last", &wire.Invocation{ID: "call"}, raised("order 7 has HTTP 429"))
 	got := l.snapshot().Causes
 	if len(got) != 2 || len(before.Causes) != 1 {
 		t.Fatalf("got %+v after %+v", got, before)
