@@ -296,8 +296,15 @@ class Group extends Selection {
 	}
 
 	/** @param {Options} [options] */
-	wait(options) {
-		return until((counts) => counts.waiting + counts.running === 0, this.#via, 'group', this.#name, { ...options, app: this.#app });
+	async wait(options) {
+		const counts = await until((state) => state.waiting + state.running === 0, this.#via, 'group', this.#name, { ...options, app: this.#app });
+		// A group's name may contain @, so it cannot select an app. Zeros would look as if the other app's calls had ended.
+		const mistaken = /^(.+)@([\w-]+)$/.exec(this.#name);
+		if (mistaken && !this.#app && counts.total === 0) {
+			const remedy = `for a group of another app, write group('${mistaken[1]}', { app: '${mistaken[2]}' })`;
+			throw platformError('NotFound', `the group '${this.#name}' has no calls, and @ is part of its name; ${remedy}`);
+		}
+		return counts;
 	}
 }
 

@@ -152,3 +152,13 @@ test('a fake cluster shows each call, and runs it on request', async (t) => {
 	assert.equal(await cluster.run(), 3);
 	assert.deepEqual(cluster.calls.map((call) => [call.status, call.error?.type, call.progress]).at(-1), ['failed', 'BadResult', 'working']);
 });
+
+test('the name of a group selects no app', async (t) => {
+	const cluster = covey.fakeCluster({ functions: { report: () => 1 } });
+	t.after(() => cluster.close());
+	await assert.rejects(covey.group('g2@shop').wait(), { type: 'NotFound', message: /write group\('g2', \{ app: 'shop' \}\)/ });
+	assert.equal((await covey.group('g2@shop', { app: 'default' }).wait()).total, 0);
+	assert.equal((await covey.group('ann@example.com').wait()).total, 0);
+	await covey.submit('report', {}, { group: 'g2@shop' });
+	assert.equal((await covey.group('g2@shop').wait()).total, 1);
+});

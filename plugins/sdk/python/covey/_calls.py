@@ -227,7 +227,13 @@ class Group(Selection):
 
     def _wait(self, *, timeout: float | timedelta | None = None) -> Steps[Fields]:
         """Return the counts once no call waits or runs. Raises Timeout after timeout seconds."""
-        return (yield from _until(lambda counts: counts["waiting"] + counts["running"] == 0, "group", self.name, timeout, self._app))
+        counts = yield from _until(lambda counts: counts["waiting"] + counts["running"] == 0, "group", self.name, timeout, self._app)
+        # A group's name may contain @, so it cannot select an app. Zeros would look as if the other app's calls had ended.
+        mistaken = re.fullmatch(r"(.+)@([\w-]+)", self.name, re.ASCII)
+        if mistaken and not self._app and counts["total"] == 0:
+            remedy = f"for a group of another app, write group({mistaken[1]!r}, app={mistaken[2]!r})"
+            raise NotFound(f"the group {self.name!r} has no calls, and @ is part of its name; {remedy}")
+        return counts
 
     wait, await_ = _sync_and_async(_wait)
 

@@ -104,6 +104,15 @@ class ClusterTest(unittest.TestCase):
         self.assertEqual((call.key, call.delay, call.attributes, call.status), ("k", 60, {"a": "1"}, "waiting"))
         self.assertEqual((message.target, message.payload, message.dedup), ("queue/mail", b"hello", "d"))
 
+    def test_a_groups_name_selects_no_app(self):
+        with covey.testing.Cluster({"report": lambda event, context: 1}):
+            with self.assertRaisesRegex(covey.NotFound, r"write group\('g2', app='shop'\)"):
+                covey.group("g2@shop").wait()
+            self.assertEqual(covey.group("g2@shop", app="default").wait()["total"], 0)
+            self.assertEqual(covey.group("ann@example.com").wait()["total"], 0)
+            covey.submit("report", group="g2@shop")
+            self.assertEqual(covey.group("g2@shop").wait()["total"], 1)
+
     def test_runs_calls_and_those_that_they_submit(self):
         async def countdown(n, context):
             await covey.aprogress("working")
