@@ -48,8 +48,8 @@ type leaseManager struct {
 	wall   clock.Clock
 	slack  func(node string) time.Duration // may be nil
 	log    zerolog.Logger
-	// neighbors has an entry for each app that has had a queue.
-	neighbors map[string]*window.Neighbors
+	// neighbors is shared by the windows of all queues, because apps may share a database.
+	neighbors window.Neighbors
 	counters  *counters
 	path      string // the journal's path
 	awaited   awaitedApps

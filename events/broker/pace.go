@@ -59,18 +59,6 @@ func (l *leaseManager) bucket(q *queueState, r events.Rate) *tokenBucket {
 	return l.buckets[r.Function]
 }
 
-// neighborsOf returns what the windows of a new queue's app know of each other.
-func (l *leaseManager) neighborsOf(queue string) *window.Neighbors {
-	_, app, _, _ := events.Split(queue)
-	if l.neighbors[app] == nil {
-		if l.neighbors == nil {
-			l.neighbors = map[string]*window.Neighbors{}
-		}
-		l.neighbors[app] = new(window.Neighbors)
-	}
-	return l.neighbors[app]
-}
-
 // load describes the queue's calls to its window.
 func (q *queueState) load() window.Load {
 	return window.Load{Running: q.calls, CPUs: q.cpus, Timeout: q.timeout, Neighbors: q.neighbors}

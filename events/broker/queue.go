@@ -46,8 +46,7 @@ type queueState struct {
 	// those of the message that it was last asked about.
 	window window.Window
 	// lastWait is how long the latest leased message had been ready.
-	lastWait time.Duration
-	// neighbors is shared by the queues of an app, which are likely to share its databases.
+	lastWait    time.Duration
 	neighbors   *window.Neighbors
 	calls, cpus int
 	timeout     time.Duration
@@ -72,8 +71,8 @@ func (l *leaseManager) queue(name string) *queueState {
 			name: name, policy: l.policy(name), lanes: map[state.VersionKey]*lane{},
 			leases: map[uint64]*messageLease{}, held: map[string]int{}, released: map[uint64]bool{}, busyKeys: map[string]int{},
 			reserved: map[reservationKey]*reservation{}, replaceable: map[string][]uint64{}, groups: map[uint64]*groupState{},
+			neighbors: &l.neighbors,
 		}
-		q.neighbors = l.neighborsOf(name)
 		l.queues[name] = q
 		q.barrier = l.firstBarrier(name)
 	}

@@ -1,11 +1,17 @@
 package window_test
 
 import (
+	"flag"
 	"fmt"
 	"math"
 	"math/rand/v2"
 	"testing"
 	"time"
+)
+
+var (
+	pools     = flag.Uint64("pools", 100, "how many random pools each test tries")
+	firstPool = flag.Uint64("first-pool", 0, "the seed of the first random pool")
 )
 
 // each runs the workloads on a small and a larger cluster, with a few seeds.
@@ -86,16 +92,67 @@ func randomPool(seed uint64) workload {
 	return w
 }
 
-func TestRandomPoolsStayBusyAndNoCallTimesOut(t *testing.T) {
+// unusualPool varies a random pool: when its queues begin, how their calls differ, and in which order it serves them.
+func unusualPool(seed uint64) workload {
+	w := randomPool(seed)
+	r := rand.New(rand.NewPCG(seed, 8))
+	var mean time.Duration
+	for i := range 100 {
+		mean += w.length(r, i) / 100
+	}
+	w.stagger = time.Duration(float64(mean) * math.Pow(300/float64(w.queues*w.queues), r.Float64()) / 4)
+	switch r.IntN(4) {
+	case 0:
+		w.cached = 0.8 * r.Float64()
+		w.calls = int(float64(w.calls) / (1 - w.cached))
+	case 1:
+		w.oddFactor = math.Pow(0.25, r.Float64())
+	case 2:
+		w.unordered = true
+		w.timeout *= 3 // an unlucky call waits much longer than the others
+	}
+	return w
+}
+
+func keepsFloors(t *testing.T, pool func(seed uint64) workload) {
 	t.Parallel()
-	const workloads = 100
-	for seed := range uint64(workloads) {
-		w := randomPool(seed)
+	for seed := *firstPool; seed < *firstPool+*pools; seed++ {
+		w := pool(seed)
 		got := w.run(seed, 0)
 		if got.timeouts > 0 || got.busy < 0.8 || got.mean > 10*got.length || w.queues <= 2 && got.mean > 4*got.length {
-			t.Errorf("seed %d, %d queues, calls of %v: %v", seed, w.queues, got.length, got)
+			t.Errorf("seed %d, %d queues, %d places, calls of %v: %v", seed, w.queues, w.pool(0), got.length, got)
 		}
 	}
+}
+
+func TestRandomPoolsStayBusyAndNoCallTimesOut(t *testing.T)  { keepsFloors(t, randomPool) }
+func TestUnusualPoolsStayBusyAndNoCallTimesOut(t *testing.T) { keepsFloors(t, unusualPool) }
+
+// The quick calls end first, and must not make the window take all calls for quick.
+func TestCallsThatNeedNoPlaceDoNotFloodThePool(t *testing.T) {
+	const timeout = 30 * time.Second
+	each(t, map[string]workload{
+		"half of the calls, 20 places": {cached: 0.5, calls: 8000, length: even(time.Second), pool: pool(20, 20), timeout: timeout},
+		"four in five, 10 places":      {cached: 0.8, calls: 20_000, length: even(500 * ms), pool: pool(10, 10), timeout: timeout},
+		"nine in ten, 40 places":       {cached: 0.9, calls: 60_000, length: even(2 * time.Second), pool: pool(40, 40), timeout: timeout},
+	}, func(_ workload, got report) bool {
+		return got.timeouts == 0 && got.busy >= 0.8 && got.mean <= 4*got.length
+	})
+}
+
+// Calls that have become a little slower look like a full pool until a probe shows otherwise.
+func TestAWrongBaseDoesNotLast(t *testing.T) {
+	workloads := map[string]workload{}
+	for _, later := range []time.Duration{140 * ms, 170 * ms, 200 * ms, 300 * ms} {
+		workloads[fmt.Sprint("100 ms, then ", later)] = workload{calls: 60_000, length: then(100*ms, 60, later), timeout: 30 * time.Second}
+	}
+	each(t, workloads, func(_ workload, got report) bool { return got.most == ceiling && got.took < 30*time.Second })
+}
+
+func TestQueuesThatBeginElsewhereDoNotKeepAPoolIdle(t *testing.T) {
+	w := workload{queues: 41, unpooled: 40, stagger: time.Second, calls: 3000, length: even(200 * ms), pool: pool(10, 10), timeout: 30 * time.Second}
+	// The first queue needs a minute on a pool that is always busy.
+	each(t, map[string]workload{"one a second": w}, func(_ workload, got report) bool { return got.took < 75*time.Second && got.timeouts == 0 })
 }
 
 func TestAnUnrelatedQueueRampsUpBesideACrowdedOne(t *testing.T) {

@@ -48,14 +48,21 @@ func (h *hang) grow(now time.Time, l Load, limit int, usual time.Duration) {
 	h.grown = now
 }
 
+// begin records that a call begins.
+func (h *hang) begin(now time.Time, l Load) {
+	if h.since.IsZero() || l.Running == 0 && !h.seen {
+		h.since = now
+	}
+}
+
 // end records that a call has ended. l still counts it.
-func (h *hang) end(l Load, timedOut bool) {
+func (h *hang) end(now time.Time, l Load, timedOut bool) {
 	h.seen = timedOut
 	switch {
 	case !timedOut:
-		h.since = time.Time{}
+		h.since = now
 		h.lent = min(h.lent, max(l.Running-1, 0)) // a call that has given up its place is not counted
-	case h.since.IsZero() || h.since.After(h.grown):
+	case h.since.After(h.grown):
 		h.lent = max(h.lent-1, 0)
 	}
 }

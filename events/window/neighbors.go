@@ -1,99 +1,117 @@
 package window
 
-import "time"
+import (
+	"math/bits"
+	"time"
+)
 
-// maxNeighbors bounds the work for each lease. Queues that share a pool all wait alike, so a few are enough.
-const maxNeighbors = 16
-
-// Neighbors lets the windows of queues that may share a pool see how long each other's calls wait. A queue that begins
-// while another keeps a line in that pool would otherwise take the wait for the duration of its own calls.
+// Neighbors lets windows see what others do that may share a pool with them. Covey does not know which do. But calls that
+// wait in one line take about equally long, so a window hears only from those whose calls take about as long as its own.
+// Its cost does not depend on the number of windows.
+//
 // The zero value is ready for use, and a nil one knows nothing. It is not safe for concurrent use.
 type Neighbors struct {
-	crowded map[*Window]struct{}
+	// scales has an entry for each power of two of milliseconds.
+	scales [65][signals]board
 }
 
-// note remembers a window that is large, or whose calls are slower than without a crowd.
-func (n *Neighbors) note(w *Window) {
-	if n == nil || len(n.crowded) >= maxNeighbors || !w.large && w.slowdown() == 1 {
+// news is what a window hears from its neighbors. The zero value means that there is none.
+type news struct {
+	// slowdown is how many times as bad as their base the calls of a neighbor are, if that is a sign of a crowd.
+	slowdown float64
+	// leaping means that a neighbor has more than doubled, and does not know the effect yet.
+	leaping bool
+	// probed is when a neighbor that still measures has shrunk for its probe.
+	probed time.Time
+}
+
+// line reports whether a neighbor may be keeping calls waiting.
+func (n news) line() bool { return n.slowdown > 0 || n.leaping }
+
+// signal names a field of news.
+type signal int
+
+const (
+	slowed signal = iota
+	leaping
+	probing
+	signals
+)
+
+// board holds the two highest values of a signal, so that each window sees one that is not its own.
+type board [2]notice
+
+type notice struct {
+	by    *Window
+	value float64
+	until time.Time
+}
+
+func (n *notice) valueAt(now time.Time) float64 {
+	if n.by == nil || now.After(n.until) {
+		return 0
+	}
+	return n.value
+}
+
+func (b *board) post(now time.Time, n notice) {
+	at := &b[0]
+	if b[1].by == n.by || b[0].by != n.by && b[1].valueAt(now) < b[0].valueAt(now) {
+		at = &b[1]
+	}
+	if at.by == n.by || n.value >= at.valueAt(now) {
+		*at = n
+	}
+}
+
+func (b *board) read(now time.Time, reader *Window) (value float64) {
+	for i := range b {
+		if b[i].by != reader {
+			value = max(value, b[i].valueAt(now))
+		}
+	}
+	return value
+}
+
+func scale(seconds float64) int { return bits.Len64(uint64(max(seconds, 0) * 1000)) }
+
+// hear returns the news from the neighbors whose calls take about so many seconds.
+func (w *Window) hear(now time.Time, l Load, seconds float64) news {
+	if l.Neighbors == nil {
+		return news{}
+	}
+	boards := &l.Neighbors.scales[scale(seconds)]
+	n := news{slowdown: boards[slowed].read(now, w), leaping: boards[leaping].read(now, w) > 0}
+	if ms := boards[probing].read(now, w); ms > 0 {
+		n.probed = time.UnixMilli(int64(ms))
+	}
+	return n
+}
+
+// tell renews the window's notices. They lapse by themselves, so a window that is idle or gone holds up no other.
+func (w *Window) tell(now time.Time, l Load) {
+	last, e := &w.search.last, w.prober.running
+	if l.Neighbors == nil || last.n == 0 {
 		return
 	}
-	if n.crowded == nil {
-		n.crowded = map[*Window]struct{}{}
-	}
-	n.crowded[w] = struct{}{}
-}
-
-// crowd returns the highest slowdown among the other windows, which is at least 1, and the longest that their calls wait.
-// If those use other pools, w only begins more warily.
-func (n *Neighbors) crowd(now time.Time, w *Window) (slowdown float64, wait time.Duration) {
-	slowdown = 1
-	if n == nil {
-		return slowdown, 0
-	}
-	for other := range n.crowded {
-		own := other.slowdown()
-		if other.running == 0 && now.Sub(other.progress) > other.recent+maxSpan {
-			delete(n.crowded, other)
-		} else if other != w {
-			slowdown = max(slowdown, min(own, leap))
-			wait = max(wait, seconds(other.recent.Seconds()*(1-1/own)))
+	// The neighbors' latest rounds may be from before the calls got slow, or from after they have got slower still.
+	from, to := last.mean()/min(w.search.slowdown, 8)/2, 2*last.long()
+	post := func(s signal, value float64) {
+		for i := scale(from); i <= scale(to); i++ {
+			l.Neighbors.scales[i][s].post(now, notice{w, value, now.Add(w.usual() / 2)})
 		}
 	}
-	return slowdown, wait
-}
-
-// anySlowed reports whether another window's calls are slower than without a crowd.
-func (n *Neighbors) anySlowed(w *Window) bool {
-	if n == nil {
-		return false
+	if e != nil {
+		from, to = min(from, e.before.mean()/16), 4*e.before.long()
 	}
-	for other := range n.crowded {
-		if other != w && other.slowdown() > 1 {
-			return true
-		}
+	if w.search.slowdown > slow {
+		post(slowed, w.search.slowdown)
 	}
-	return false
-}
-
-// anyLarger reports whether another window runs more calls than size. It may then be what keeps w's calls waiting.
-func (n *Neighbors) anyLarger(w *Window, size float64) bool {
-	if n == nil {
-		return false
+	if e != nil && e.measuring {
+		post(probing, float64(e.shrank.UnixMilli()))
 	}
-	for other := range n.crowded {
-		if other != w && float64(other.running) > size {
-			return true
-		}
+	if e == nil && float64(l.Running) > 2*last.peak {
+		to = 8 * last.long()
+		post(leaping, 1)
 	}
-	return false
-}
-
-// slowdown returns how many times as long as without a crowd the window's latest calls have taken, and at least 1.
-func (w *Window) slowdown() float64 {
-	if w.search.tolerated == 0 {
-		return 1
-	}
-	return max(tolerance*(w.recent-slack).Seconds()/w.search.tolerated, 1)
-}
-
-// probeLarger makes the other windows probe that run more calls than size. Their own calls may never have been quicker.
-func (n *Neighbors) probeLarger(now time.Time, w *Window, size float64) {
-	for other := range n.crowded {
-		if other != w && float64(other.running) > size && !other.probe.running() && now.After(other.probe.rest) {
-			other.probe.due = now
-		}
-	}
-}
-
-// anyLarge reports whether another window runs more calls than there are CPUs.
-func (n *Neighbors) anyLarge(w *Window) bool {
-	if n == nil {
-		return false
-	}
-	for other := range n.crowded {
-		if other != w && other.large && other.running > 0 {
-			return true
-		}
-	}
-	return false
 }

@@ -5,96 +5,161 @@ import (
 	"time"
 )
 
-// A measurement under load cannot give the duration without a crowd, because another queue may keep a line in the same pool.
-// So a window that doubts that duration halves itself, and goes on halving while that makes the calls quicker. Regular
-// probes begin at the same times of the clock in all windows, which drains a pool however many queues share it.
+// A base can be wrong. The inputs may have changed, or its calls waited in a line that another queue keeps in the same pool.
+// A probe measures it anew. The window shrinks until the pool should have no line, and so do its neighbors whose calls are slow.
+// If the calls are then quicker than expected, the pool may still be full, so it goes on halving. If they are no quicker at all,
+// the inputs are to blame, and the window returns to its size with a higher base.
 const (
+	// depth is how busy a probe keeps the pool if the base is right. A base that no probe has tested gets firstDepth.
+	depth, firstDepth = 0.7, 0.5
+	// deepest is the least part of its size that a window keeps at first.
+	deepest = 0.15
+	// A window doubts its base once it has shrunk or grown by this factor without getting out of the crowd.
+	doubtful = 2.5
 	// Regular probes are a power of two of milliseconds apart, and at least probeEvery times a call's duration.
-	probeEvery = 10
-	// depth is the part of its size that a window keeps in a probe.
-	depth = 0.45
-	// A probe goes on if calls take less than this part of what seemed their shortest time, because the pool may still be full.
-	stillFull = 0.72
+	// They begin at the same times of the clock in all windows, including those that cannot see each other.
+	probeEvery = 48
+	// A window that has its result stays small for up to this many rounds while its neighbors have none.
+	mostHeld = 2
 )
 
-// probe is the state of that experiment.
-type probe struct {
-	// due is when the next regular probe begins, or zero.
-	due time.Time
-	// rest is until when no neighbor can ask for a probe, because the last ones have not helped.
-	rest time.Time
-	// before is the round before the running probe, and its peak is 0 if none runs.
-	before result
-	// first is set while a probe checks the window's first round.
-	first bool
-	// vain counts the latest probes that have not helped.
-	vain int
-	// helped means that calls were quicker during the latest probe.
+// prober decides when a window probes. The zero value has seen no round.
+type prober struct {
+	// running is nil between probes.
+	running *probe
+	// tested means that a probe has measured the base. Until then, first is the size at which a round has.
+	tested bool
+	first  float64
+	// largest is the largest size that the window has kept since the last probe, and calm the latest that has followed a round without a crowd.
+	largest, calm float64
+	// helped means that calls were better during the last probe.
 	helped bool
+	// due is when the next regular probe begins, or zero. ended is when the last probe ended.
+	due, ended time.Time
+	// rest is until when the window joins no probe, so that many neighbors cannot keep it small.
+	rest time.Time
 }
 
-func (p *probe) running() bool { return p.before.peak > 0 }
+// probe is one such experiment.
+type probe struct {
+	// own means that this window has begun it, and not a neighbor. Only that may raise the base.
+	own           bool
+	began, shrank time.Time
+	// before is the round before the probe, and known the base then. previous is the round before the window last shrank.
+	before, previous result
+	known            tally
+	// found sums up the calls at the present size, and held counts their rounds.
+	found tally
+	held  int
+	// measuring means that the neighbors should stay small.
+	measuring bool
+}
+
+// doubts takes the search's last round and the size that would follow, and reports whether a probe should begin instead.
+func (p *prober) doubts(now time.Time, s *search, size float64, others news) bool {
+	r := s.last
+	if p.largest == 0 {
+		p.first = r.peak
+	}
+	p.largest = max(p.largest, min(size, r.peak))
+	if s.slowdown < steady {
+		p.calm = size
+	} else {
+		p.schedule(now, r)
+	}
+	// A queue that begins while another keeps a line in the pool takes the wait for the duration of its own calls.
+	if !p.tested && (size < r.peak || others.slowdown > crowded) {
+		return true
+	}
+	if size > r.peak {
+		return r.peak > doubtful*p.calm
+	}
+	return doubtful*size < p.largest
+}
 
 // schedule makes sure that a regular probe follows the round r.
-func (p *probe) schedule(now time.Time, r result) {
-	length := max(r.mean, minSpan.Seconds())
+func (p *prober) schedule(now time.Time, r result) {
+	length := max(r.mean(), minSpan.Seconds())
 	period := time.Duration(math.Exp2(math.Ceil(math.Log2(probeEvery*length*1000)))) * time.Millisecond
-	if due := now.Truncate(period).Add(period); p.due.IsZero() || due.Before(p.due) {
+	if due := now.Add(period / 2).Truncate(period).Add(period); p.due.IsZero() || due.Before(p.due) {
 		p.due = due
 	}
 }
 
-func (p *probe) isDue(now time.Time) bool {
-	return !p.running() && !p.due.IsZero() && !now.Before(p.due)
+func (p *prober) isDue(now time.Time) bool { return !p.due.IsZero() && !now.Before(p.due) }
+
+// joins reports whether the window should join a neighbor's probe. One whose calls are not slow keeps no line in a pool.
+func (p *prober) joins(now time.Time, s *search, others news) bool {
+	return others.probed.After(p.ended) && s.slowdown > 1.2 && !now.Before(p.rest)
 }
 
-// begin starts a probe after the round r.
-func (p *probe) begin(r result) {
-	p.before = r
+// begin starts a probe after the search's last round, and returns its size.
+func (p *prober) begin(now time.Time, s *search, own bool) float64 {
+	r := s.last
+	p.running = &probe{own: own, measuring: own, began: now, shrank: now, before: r, previous: r, known: s.base}
 	p.due = time.Time{}
+	c := r.against(s.base)
+	if c.atLeast(0) < slow { // its first calls were no crowd by themselves
+		p.first = 0
+	}
+	busy := firstDepth
+	if p.tested {
+		busy = depth
+	}
+	stillGrowing := min(max(r.settled/r.mean()/c.refused.value, 1), slow)
+	return r.peak * max(busy/c.atLeast(0)/stillGrowing, deepest)
 }
 
-// abandon forgets that a probe has helped, and ends a running one. It returns the size before that, or 0.
-func (p *probe) abandon() (size float64) {
-	size = p.before.peak
-	p.before = result{}
-	p.first = false
-	p.helped = false
-	return size
+// next takes the search's last round, which belongs to the running probe, and returns the next size.
+func (p *prober) next(now time.Time, s *search, others news) float64 {
+	r, e := s.last, p.running
+	e.found = improved(e.found, r.tally, 2)
+	quicker := e.previous.against(e.found).atLeast(1) > 1.2
+	baseTooHigh := compare(e.found, e.known, 0).slower.atMost(1) < 0.95 || r.peak < p.first
+	// In the first round, the neighbors' slowdown is still that from before the probe.
+	stillCrowded := compare(e.found, e.known, r.excused).atLeast(1) > crowded || others.slowdown > crowded && e.held > 0
+	e.measuring = quicker && r.peak > 2 && (baseTooHigh || stillCrowded)
+	if e.measuring {
+		e.previous = r
+		e.shrank = now
+		e.found = tally{}
+		e.held = 0
+		return r.peak / 2
+	}
+	e.held++
+	if unfinished := !others.probed.IsZero() || others.slowdown > 0; unfinished && e.held <= mostHeld {
+		return r.peak
+	}
+	return p.conclude(now, s)
 }
 
-// next takes a round of the running probe, and returns the next size.
-func (p *probe) next(now time.Time, r result, s *search, l Load) float64 {
-	known := s.tolerated
-	s.tolerated = min(known, max(tolerance*r.high(), depth*known))
-	if p.first && r.others < steady && !r.suspect { // this sample is larger than the first round's, which may have been quick by chance
-		s.tolerated = min(tolerance*r.high(), 2*known)
-		if r.shortest-s.shortest < r.mean/4 { // a call has passed without a wait
-			s.tolerated = tolerance * r.high()
+// conclude ends the probe, corrects the base, and returns the size to go on with.
+func (p *prober) conclude(now time.Time, s *search) float64 {
+	e := p.running
+	helped := e.before.against(e.found).atLeast(1) > steady
+	size := e.before.peak
+	tested := true
+	switch worse := compare(e.found, s.base, s.last.excused).atLeast(1); {
+	case worse > 1 && e.own:
+		s.base = e.found
+		if !helped {
+			size = max(size, p.largest)
+			tested = false // a queue that cannot be seen may have kept the pool full
 		}
-	}
-	p.first = false
-	if s.tolerated < stillFull*known && r.peak > 1 {
-		return r.peak * depth
-	}
-	before := p.before
-	p.before = result{}
-	p.helped = before.excess(l) > steady*r.mean
-	if p.helped && before.shared {
-		p.schedule(now, before)
-	}
-	p.vain++
-	if p.helped {
-		p.vain = 0
-	}
-	p.rest = now.Add(seconds(r.mean * float64(4*p.vain*p.vain)))
-	if p.vain > 2 { // the neighbors have probed too, so they explain nothing
-		r.suspect = false
-	}
-	if !p.helped && s.blameInputs(r, before) {
-		return before.peak
+	case worse == 1 && compare(e.found, s.base, 0).slower.atMost(0.3) < 1:
+		s.base = e.found
+	case !e.own:
+		s.base = improved(s.base, e.found, 2.5)
 	}
 	s.gain = 0
-	s.slow = result{}
-	return max(before.peak*min(s.tolerated/before.mean, 1), r.peak)
+	if !helped {
+		s.gain = tolerance
+		s.refused = false
+	}
+	size = max(size*min(s.room(e.before.against(s.base)), 1), s.last.peak)
+	*p = prober{tested: tested, largest: size, calm: size, helped: helped, ended: now}
+	if !e.own && s.slowdown < slow {
+		p.rest = now.Add(2 * now.Sub(e.began))
+	}
+	return size
 }

@@ -2,34 +2,41 @@ package window
 
 import (
 	"cmp"
-	"math"
 	"time"
 )
 
 // slack is added to the time that calls may take. Shorter delays are the nodes' own, and say nothing about a dependency.
 const slack = 10 * time.Millisecond
 
-// A round's sample has at least minCalls, and minShare of the running calls. It is open for at least minSpan. The
-// calls that a leap lets begin are enough, so that round takes only as long as they do.
-const minCalls, minShare, minSpan = 4, 0.35, 25 * time.Millisecond
+const (
+	// A sample has at least minCalls, and minShare of the running calls up to enoughCalls. It is open for at least minSpan.
+	// The calls that a leap lets begin are enough, so that round takes only as long as they do.
+	minCalls, minShare, enoughCalls = 5, 0.35, 64
+	minSpan                         = 25 * time.Millisecond
+	// A round may end while calls of its sample run, if they are expected to add no more than this part to its work.
+	negligible = 0.2
+	// A round that lasts this many times as long as a call is measured by Little's law, which counts all of its calls.
+	longRound = 2.5
+)
 
-// firstCalls replaces minCalls in the first round, with which all later ones are compared.
-const firstCalls = 5
+// accuracy is the standard error that a sample aims at, as a part of its mean, and how many calls for each place it may take for that.
+type accuracy struct{ err, callsPerPlace float64 }
 
-// If calls differ in length, a sample has manyCalls, or half as many after maxSpan.
-const manyCalls, maxSpan = 20, 2 * time.Second
+// rough is enough to go on growing. Sizes near a pool's own, and a base, need fine.
+func rough() accuracy { return accuracy{0.3, 3} }
+func fine() accuracy  { return accuracy{0.18, 6} }
 
-// overdue is how many times the mean a call must have run before a round ends without it. It has then waited for another.
-const overdue = 1.25
+// calls returns the size of a sample of calls with this spread.
+func (a accuracy) calls(spread, places float64) float64 {
+	return min(spread/(a.err*a.err), a.callsPerPlace*places)
+}
 
 // round measures calls under one limit. Its sample is the first calls to begin, and not the first
 // to end, which would be the short ones. Times are in seconds, and count from start.
 type round struct {
 	start time.Time
-	// varied means that calls have differed in length, in this round or an earlier one.
-	varied bool
-	// later is set in all rounds but the first.
-	later bool
+	// wanted is the least size of the sample. longestEver is the longest call of this round and the earlier ones.
+	wanted, longestEver float64
 	// sealed means that the sample is complete. joined is when its last call began, and peak the most that ran until then.
 	sealed bool
 	joined float64
@@ -39,58 +46,39 @@ type round struct {
 	// held sums up the time between Begin and End of the finished ones. It includes waiting on a node, and storing.
 	held              float64
 	shortest, longest float64
-	timeouts          int
-	// failures counts the sample's calls that have failed. They leave it.
-	failures int
+	// failures counts the sample's calls that have failed, which leave it. Those that time out stay in it.
+	failures, timeouts float64
 	// succeeded also counts calls outside the sample, and cpu is their CPU time.
-	succeeded int
-	cpu       float64
-}
-
-// moments holds the count, the sum and the sum of squares of some values.
-type moments struct{ n, sum, squares float64 }
-
-func (m *moments) add(weight, x float64) {
-	m.n += weight
-	m.sum += weight * x
-	m.squares += weight * x * x
+	succeeded, cpu float64
+	// occupied is the time that all calls have spent in the round until counted.
+	occupied, counted float64
 }
 
 // result is what a round has measured.
 type result struct {
-	peak float64
-	// calls is the size of the sample, and failures how many calls have failed or timed out.
-	calls, failures float64
-	// mean, shortest and longest are durations of calls, and cpu is their mean CPU time. margin is twice the mean's standard error.
-	mean, margin, shortest, longest, cpu float64
-	// throughput is in successful calls per second.
-	throughput float64
+	tally
+	peak, shortest, longest float64
+	// cpu is the mean CPU time of a call, and excused the part of its duration that the nodes may have caused.
+	cpu, excused float64
 	// settled is how long calls will take at this size by Little's law. It exceeds the mean while a pool's line is still growing.
 	settled      float64
 	mostTimedOut bool
-	// others is the neighbors' slowdown.
-	others float64
-	// shared means that a neighbor's calls are slowed too, and suspect that one may be keeping these calls waiting.
-	shared, suspect bool
-	// company means that a neighbor may be growing too.
-	company bool
 }
 
-func (r result) high() float64   { return r.mean + r.margin }
-func (r result) likely() float64 { return r.mean + r.margin/2 }
-func (r result) low() float64    { return max(r.mean-r.margin, r.shortest) }
+func (r result) against(base tally) crowding { return compare(r.tally, base, r.excused) }
 
-func (r result) failureShare() float64 { return r.failures / (r.calls + r.failures) }
+// excuse returns how long each of so many calls may wait for a CPU, which the nodes limit, and the slack.
+func excuse(calls, cpu float64, l Load) float64 {
+	return calls*cpu/float64(max(l.CPUs, 1)) + slack.Seconds()
+}
 
-// computing returns how long a call may have waited for a CPU. The nodes limit that.
-func (r result) computing(l Load) float64 { return r.peak * r.cpu / float64(max(l.CPUs, 1)) }
-
-// excess returns the duration that neither chance nor the nodes can explain.
-func (r result) excess(l Load) float64 { return r.low() - r.computing(l) - slack.Seconds() }
-
-// same reports whether two rounds may have measured the same duration.
-func (r result) same(other result) bool {
-	return r.low() <= steady*other.high() && other.low() <= steady*r.high()
+// occupy records how many calls have run since the last one began or ended.
+func (r *round) occupy(now time.Time, running int) {
+	if !r.start.IsZero() {
+		t := now.Sub(r.start).Seconds()
+		r.occupied += (t - r.counted) * float64(running)
+		r.counted = t
+	}
 }
 
 // join reports whether a call that begins is part of the sample.
@@ -113,6 +101,7 @@ func (r *round) end(now time.Time, running int, sampled bool, began time.Time, c
 	}
 	if c.Outcome == Succeeded {
 		r.succeeded++
+		r.longestEver = max(r.longestEver, c.Ran.Seconds())
 		r.cpu += c.CPU.Seconds()
 	}
 	if sampled {
@@ -131,66 +120,75 @@ func (r *round) end(now time.Time, running int, sampled bool, began time.Time, c
 			r.timeouts++
 		}
 	}
-	calls := int(r.began.n + r.took.n)
-	span := now.Sub(r.start)
-	least := minCalls
-	if !r.later {
-		least = firstCalls
-	}
-	r.varied = r.varied || r.longest > 3*r.shortest
-	if r.varied {
-		least = manyCalls
-		if span > maxSpan {
-			least /= 2
-		}
-	}
-	complete := c.timed() && float64(calls) >= minShare*float64(running) && span >= minSpan
+	calls := r.began.n + r.took.n
 	if r.sealed {
 		r.sealed = calls >= minCalls // failed calls leave the sample
-	} else {
-		r.sealed = complete && calls >= least
+		return
 	}
+	wanted := max(minCalls, r.wanted, min(minShare*float64(running), enoughCalls))
+	if r.took.n > 1 {
+		wanted = max(wanted, rough().calls(r.took.spread(), float64(r.peak)))
+	}
+	r.sealed = c.timed() && calls >= wanted && now.Sub(r.start) >= minSpan
 }
 
-// result returns false until most of the sample's work is done. A few long calls count with their age so far, once
-// they have outlasted the previous round's longest.
-func (r *round) result(now time.Time, longest float64) (result, bool) {
+// ages returns for how long the sample's running calls have run together at the time t.
+func (r *round) ages(t float64) float64 { return r.began.n*t - r.began.sum }
+
+// complete reports whether the round is over. Leaving out the calls that wait in a pool would make the others
+// seem quick, so it waits for its whole sample, unless the work that is left is negligible.
+func (r *round) complete(now time.Time) bool {
 	if !r.sealed || r.took.n == 0 {
-		return result{}, false
+		return false
 	}
-	t := now.Sub(r.start).Seconds()
-	if small := r.took.n < 2*manyCalls; small && r.varied && r.began.n > r.took.n/10 { // leaving out so many would make the calls seem quick
-		longest = max(longest, 3*r.longest)
-	}
-	if !r.later && r.began.n > r.took.n/10 { // nothing is known yet about the longest calls
-		longest = 2 * r.longest
-	}
-	ages := r.began.n*t - r.began.sum
-	if r.began.n > 0 && (ages > overdue*r.held || t-r.joined < overdue*max(r.held/r.took.n, longest)) {
-		return result{}, false
-	}
-	ran := r.took.sum / r.held // the part of its age for which a call has run
-	n := r.took.n + r.began.n
-	mean := (r.took.sum + ran*ages) / n
-	squares := r.took.squares + ran*ran*(r.began.n*t*t-2*t*r.began.sum+r.began.squares)
-	throughput := float64(r.succeeded) / t
-	if r.began.n == 0 && mean <= overdue*r.shortest { // none has waited, so Little's law also covers the calls that still run
-		throughput = max(throughput, float64(r.peak)/mean)
-	}
-	variance := max(squares/n-mean*mean, 0)/(n-1) + mean*mean/(4*n*n) // a few calls may be alike by chance
-	return result{
-		peak: float64(r.peak), calls: n - float64(r.timeouts), failures: float64(r.failures + r.timeouts),
-		mean: mean, margin: 2 * math.Sqrt(variance), shortest: r.shortest, longest: max(r.longest, mean),
-		cpu: r.cpu / float64(max(r.succeeded, 1)), throughput: throughput, mostTimedOut: float64(2*r.timeouts) > r.took.n,
-		settled: ran * float64(r.peak) / throughput,
-	}, true
+	ages := r.ages(now.Sub(r.start).Seconds())
+	return r.began.n == 0 || max(r.began.n*r.longestEver-ages, ages) <= negligible*r.held
 }
 
-// atLeast returns the least that the mean of a complete sample can turn out to be, or 0.
-func (r *round) atLeast(now time.Time) float64 {
+// stalled returns for how long the round has waited for its last calls, if they take over twice as long as any before, or else 0.
+// Those are inputs of another kind: a full pool would keep ending calls, each of which has waited longer than the one before.
+func (r *round) stalled(now time.Time) time.Duration {
+	if !r.sealed || r.took.n == 0 || r.began.n == 0 {
+		return 0
+	}
+	waited := now.Sub(r.start) - time.Duration(r.joined*float64(time.Second))
+	if waited.Seconds() <= 2*r.longestEver {
+		return 0
+	}
+	return waited
+}
+
+// result sums up the round. Calls that still run count with their age, and at least with the mean, or as failures if they hang.
+func (r *round) result(now time.Time, l Load, hanging bool) result {
+	t := now.Sub(r.start).Seconds()
+	ran := r.took.sum / r.held // the part of its age for which a call has run
+	took := r.took
+	failures := r.failures
+	if hanging {
+		failures += r.began.n
+	} else if r.began.n > 0 {
+		took.add(r.began.n, max(ran*r.ages(t)/r.began.n, r.took.mean()))
+	}
+	if t > longRound*took.long() && failures+r.timeouts == 0 && r.succeeded > took.n {
+		mean := max(ran*r.occupied/r.succeeded, r.shortest)
+		took = moments{r.succeeded, r.succeeded * mean, r.succeeded * mean * mean * (1 + took.spread())}
+	}
+	peak := float64(r.peak)
+	settled := ran * peak * t / r.succeeded
+	if hanging || took.mean() <= 1.17*r.shortest { // all have taken equally long, and so will the calls that still run
+		settled = min(settled, took.mean())
+	}
+	cpu := r.cpu / max(r.succeeded, 1)
+	return result{
+		tally: tally{took, failures}, peak: peak, shortest: r.shortest, longest: max(r.longest, took.mean()),
+		cpu: cpu, excused: excuse(peak, cpu, l), settled: settled, mostTimedOut: 2*r.timeouts > r.took.n,
+	}
+}
+
+// meanAtLeast returns the least that the mean of a complete sample can turn out to be, or 0.
+func (r *round) meanAtLeast(now time.Time) float64 {
 	if !r.sealed || r.took.n == 0 {
 		return 0
 	}
-	ages := r.began.n*now.Sub(r.start).Seconds() - r.began.sum
-	return (r.took.sum + r.took.sum/r.held*ages) / (r.took.n + r.began.n)
+	return (r.took.sum + r.took.sum/r.held*r.ages(now.Sub(r.start).Seconds())) / (r.took.n + r.began.n)
 }

@@ -16,8 +16,6 @@ const (
 	ms = time.Millisecond
 	// ceiling is the broker's limit for three nodes.
 	ceiling = 3072
-	// stagger is the time between the starts of two queues' backlogs.
-	stagger = 7 * time.Second
 	forever = 1000 * time.Hour
 )
 
@@ -30,6 +28,14 @@ type workload struct {
 
 	queues, cpus int // by default 1 and 6
 	places       int // how many calls the nodes' memory allows, by default ceiling
+	// stagger is the time between the starts of two queues' backlogs, by default 7 s.
+	stagger time.Duration
+	// oddFactor multiplies the lengths in every second queue, unless it is 0.
+	oddFactor float64
+	// cached is the share of calls that end after 5 ms without the pool.
+	cached float64
+	// unordered means that the pool picks any waiting call, as Go's database/sql does.
+	unordered bool
 	// unpooled is how many of the last queues do not use the pool.
 	unpooled int
 	// refuses means that the pool fails a call at once if it has no place.
@@ -61,8 +67,10 @@ func (h *calls) Pop() any {
 
 type queue struct {
 	window.Window
-	next, running, retrying int
-	retries                 calls // ends is when each is due
+	number, next, running, retrying int
+	retries                         calls // ends is when each is due
+	// wake is when the window is asked again, unless a call ends before.
+	wake time.Duration
 }
 
 // report describes the healthy inputs.
@@ -101,9 +109,10 @@ type simulation struct {
 // run simulates the workload under a Window for each queue, or under a fixed limit if that is not 0.
 func (w workload) run(seed uint64, fixed int) report {
 	w.queues, w.cpus, w.places = cmp.Or(w.queues, 1), cmp.Or(w.cpus, 6), cmp.Or(w.places, ceiling)
+	w.stagger = cmp.Or(w.stagger, 7*time.Second)
 	s := &simulation{workload: w, random: rand.New(rand.NewPCG(seed, 1)), fixed: fixed}
-	for range w.queues {
-		s.all = append(s.all, new(queue))
+	for n := range w.queues {
+		s.all = append(s.all, &queue{number: n, wake: time.Duration(n) * w.stagger})
 		for i := range w.calls {
 			if !s.isBad(i) {
 				s.left++
@@ -113,11 +122,12 @@ func (w workload) run(seed uint64, fixed int) report {
 	var used, offered float64
 	for s.left > 0 && s.now < 24*time.Hour {
 		next := s.now + time.Second
-		backlogged := s.now >= time.Duration(w.queues-1)*stagger
-		for i, q := range s.all {
-			if s.now >= time.Duration(i)*stagger {
-				next = min(next, s.begin(q))
+		backlogged := s.now >= time.Duration(w.queues-1)*w.stagger
+		for _, q := range s.all {
+			if s.now >= q.wake {
+				q.wake = s.begin(q)
 			}
+			next = min(next, q.wake)
 			backlogged = backlogged && q.next < w.calls
 		}
 		s.enterPool()
@@ -152,6 +162,9 @@ func (s *simulation) begin(q *queue) time.Duration {
 	for {
 		due := len(q.retries) > 0 && q.retries[0].ends <= s.now
 		if !due && q.next == s.calls {
+			if len(q.retries) > 0 {
+				return q.retries[0].ends
+			}
 			return forever
 		}
 		if limit := cmp.Or(s.fixed, q.Limit(s.clock(), s.load(q))); q.running >= min(limit, s.places) {
@@ -168,13 +181,19 @@ func (s *simulation) begin(q *queue) time.Duration {
 			s.firstBad = s.now
 		}
 		c.length, c.ticket = s.workload.length(s.random, c.input), q.Begin(s.clock(), s.load(q))
+		if s.oddFactor > 0 && q.number%2 == 1 {
+			c.length = time.Duration(float64(c.length) * s.oddFactor)
+		}
 		q.running++
 		s.most = max(s.most, q.running)
 		switch {
 		case s.isBad(c.input):
 			c.ends, c.fails = s.now+min(s.failsAfter, s.timeout), true
 			heap.Push(&s.begun, c)
-		case slices.Index(s.all, q) >= s.queues-s.unpooled:
+		case s.cached > 0 && s.random.Float64() < s.cached:
+			c.length = 5 * ms
+			fallthrough
+		case q.number >= s.queues-s.unpooled:
 			c.ends = s.now + c.length
 			heap.Push(&s.begun, c)
 		case s.refuses && s.inPool >= s.pool(s.now):
@@ -189,6 +208,9 @@ func (s *simulation) begin(q *queue) time.Duration {
 
 func (s *simulation) enterPool() {
 	for len(s.line) > 0 && (s.pool == nil || s.inPool < s.pool(s.now)) {
+		if s.unordered {
+			s.line.Swap(0, s.random.IntN(len(s.line)))
+		}
 		c := s.line[0]
 		s.line = s.line[1:]
 		c.ends, c.pooled = max(min(s.now+c.length, c.began+s.timeout), s.now), true
@@ -207,6 +229,7 @@ func (s *simulation) end(c *call) {
 	}
 	q.End(s.clock(), s.load(q), c.ticket, window.Call{Outcome: outcome, Ran: ran})
 	q.running--
+	q.wake = s.now
 	if c.attempt > 1 {
 		q.retrying--
 	}

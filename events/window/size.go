@@ -1,126 +1,120 @@
 package window
 
-import (
-	"cmp"
-	"math"
-)
+import "math"
 
 const (
-	// tolerance is how many times as long as without a crowd calls may take. It must exceed 1 to keep a pool busy.
-	tolerance = 1.5
-	// wariness replaces it once slow calls are blamed on their inputs, which may be wrong.
-	wariness = 1.25
-	// steady is how much slower counts as no slower.
-	steady = 1.1
-	// A window grows by step. Each growth that leaves the calls no slower squares the next, up to leap, with which a new window begins.
-	step, leap = 1.15, 5
+	// tolerance is how many times as long as without a crowd calls may take, and tolerableRefusals how many
+	// times as many attempts they may need. Both must exceed 1 to keep a pool busy.
+	tolerance, tolerableRefusals = 1.75, 1.15
+	// steady is how much worse counts as no worse. slow is a sign of a crowd, and crowded a sure one.
+	steady, slow, crowded = 1.1, 1.3, 1.5
+	// leap is the largest growth, with which a new window begins.
+	leap = 5
+	// damping is the power to which a small correction is raised, because much of it is chance.
+	damping = 0.7
 	// usableTimeout is the part of the timeout that a growth may bring the calls to.
 	usableTimeout = 0.7
 )
 
-// search looks for the largest size at which calls take no longer than tolerated. The zero value has seen no round.
+// search looks for the largest size at which calls are not much worse than the base. The zero value has seen no round.
 type search struct {
-	// tolerated is in seconds. It errs on the long side. raised means that it has been raised since the last regular probe.
-	tolerated float64
-	raised    bool
-	// unproven is the size of the first round, which may have been a crowd already. It is 0 once that is ruled out.
-	unproven float64
-	// shortest is the duration of the quickest call.
-	shortest float64
-	last     result
-	// gain is the latest growth, or 0 after a shrink. calm is the calls' duration before the present series of growths.
-	gain, calm float64
-	// slow is the round that made the window shrink, until a later one has shown whether that helps.
-	slow result
-	// wary is set once there have been too many calls. A series of growths then begins with a step.
-	wary bool
-	// timedOut is set once a call has timed out in a crowd.
-	timedOut bool
+	// base is how calls fare without a crowd. Rounds can only confirm or lower it; raising it takes a probe.
+	base tally
+	last result
+	// slowdown is how many times as bad as the base the last round was, and spread the highest that recent rounds have had.
+	slowdown, spread float64
+	// gain is the latest of a series of growths that have left the calls no worse, or 0.
+	gain float64
+	// refused and timedOut are set once a crowd has had that effect. Until then, failures are taken for chance.
+	refused, timedOut bool
 }
 
-// next returns the size that follows a round, and whether its calls took longer than tolerated.
-func (s *search) next(r result, l Load) (size float64, crowded bool) {
-	last := s.last
+// room returns by what factor the size may change until the calls are as bad as tolerated.
+func (s *search) room(c crowding) float64 {
+	room := tolerance / max(c.slower.atLeast(0.5), 1)
+	// The more calls fail without a crowd, the more evidence it takes to blame one.
+	if refused := c.refused.atLeast(0.5 + 2*s.base.failures/(s.base.n+s.base.failures)); s.refused && refused > 1 {
+		room = min(room, tolerableRefusals/refused)
+	}
+	return room
+}
+
+// improved returns a base with later calls, which count unless they were worse by so many standard errors.
+func improved(base, calls tally, errors float64) tally {
+	if base.n == 0 {
+		return calls
+	}
+	switch c := compare(calls, base, 0); {
+	case c.refused.atLeast(1) > 1.02: // the calls that got through may be those that need no place in the pool
+	case c.slower.atMost(2) < 1 || c.refused.atMost(2) < 1:
+		return calls
+	case c.slower.atLeast(errors) <= 1:
+		return base.plus(calls)
+	}
+	return base
+}
+
+// learn takes a round.
+func (s *search) learn(r result) {
+	if s.base.n == 0 {
+		s.gain = leap
+	}
+	s.base = improved(s.base, r.tally, 1)
+	s.slowdown = r.against(s.base).atLeast(1)
+	s.spread = max(r.spread(), 0.8*s.spread)
 	s.last = r
-	if last.peak == 0 {
-		s.tolerated = tolerance * r.likely() / r.others
-		s.gain = max(leap/(r.others*r.others), step)
-		s.calm = r.high()
-		s.unproven = r.peak
-	}
-	if s.unproven > 0 && r.others < steady {
-		s.prove(r, last, l)
-	}
-	s.shortest = min(cmp.Or(s.shortest, r.shortest), r.shortest)
-	s.tolerated = min(s.tolerated, tolerance*max(r.likely(), last.mean)) // one round may be quick by chance
-	if r.excess(l) <= s.tolerated {
-		s.slow = result{}
-		gain := max(s.grow(r, l), 1)
-		if r.company && gain > step { // their growths add up
-			gain = max(math.Sqrt(gain), step)
+}
+
+// next returns the size that follows the last round. previous is the size of the round before that.
+func (s *search) next(previous float64, l Load, others news) float64 {
+	r := s.last
+	c := r.against(s.base)
+	s.refused = s.refused || c.refused.atLeast(2) > steady
+	factor := s.room(c)
+	if s.noWorse(c) {
+		// The pool is not full, so nothing says how large it is. Each growth squares the next.
+		if s.refused {
+			factor = tolerableRefusals
 		}
-		return r.peak * gain, false
-	}
-	s.gain = 0
-	s.wary = true
-	tried := r.peak <= 0.6*s.slow.peak || r.peak <= float64(l.CPUs)
-	if slow := s.slow; tried && r.same(last) && s.blameInputs(r, slow) {
-		return slow.peak, false
-	}
-	grown := r.peak > steady*last.peak // then the pool's line was still growing
-	if !grown && (tried || s.slow.peak == 0) {
-		s.slow = r
-	}
-	// Until shrinking has been seen to help, the window at most halves, or takes its growth back.
-	least := min(0.5, last.peak/r.peak)
-	return r.peak * max(s.tolerated/r.mean/step, least), true
-}
-
-// prove looks for signs that the first round was no crowd. A full pool would have let
-// no call pass quickly, and would have made a much larger crowd slower.
-func (s *search) prove(r, last result, l Load) {
-	passed := last.peak == 0 && r.shortest < r.mean/4
-	leapt := r.peak >= 3*s.unproven && r.excess(l) <= s.tolerated
-	if leapt || passed {
-		s.unproven = 0
-	}
-}
-
-// grow returns the factor by which the window grows.
-func (s *search) grow(r result, l Load) float64 {
-	took := r.mean - r.computing(l) - slack.Seconds()
-	noSlower := took <= steady*s.calm && r.others < 2
-	if s.gain > 0 && noSlower {
-		s.gain = min(s.gain*s.gain, leap)
+		s.gain = min(max(s.gain*s.gain, factor), leap)
+		factor = s.gain
 	} else {
-		s.gain = step
-		s.calm = r.mean
-		if !s.wary && r.others < steady {
-			s.gain = tolerance
-			s.calm = r.high()
+		s.gain = 0
+		if factor > 0.6 {
+			factor = math.Pow(factor, damping)
 		}
 	}
-	if r.settled-r.computing(l) > 1.3*r.likely()+slack.Seconds() { // the calls only seem quick, because the pool's line is still growing
-		s.gain = step
+	if factor < 1 { // the inputs may have changed instead, so it at most halves, or takes its growth back
+		return r.peak * max(factor, min(0.5, previous/r.peak))
+	}
+	return r.peak * max(min(factor, s.safeGrowth(l, others)), 1)
+}
+
+// noWorse reports whether the last round was as good as the base, as far as chance lets one tell.
+func (s *search) noWorse(c crowding) bool {
+	bound := slow
+	if s.last.shortest < s.last.mean()/4 { // a call has passed without a wait, so the inputs probably differ
+		bound = crowded
+	}
+	return c.atLeast(1.5) < steady && c.atLeast(0) < bound
+}
+
+// safeGrowth returns by what factor the window can grow, even if no more calls finish than now.
+func (s *search) safeGrowth(l Load, others news) float64 {
+	r := s.last
+	factor := math.Inf(1)
+	if r.settled-r.excused > slow*r.mean()*(1+math.Sqrt(r.spread()/r.n)) { // the calls only seem quick, because the pool's line is still growing
+		factor = tolerance * s.base.mean() / r.settled
 	}
 	timeout := l.Timeout.Seconds()
-	if min(r.shortest, s.tolerated/tolerance) > timeout/2 && !s.timedOut { // no call can wait for another, so no step would be small enough
-		return s.gain
+	if min(r.shortest, s.base.mean()) > timeout/2 && !s.timedOut { // no call can wait for another, so no step would be small enough
+		return factor
 	}
-	// Even if no more calls finish than now, none may time out. Nodes repeat those that time out for lack of CPUs.
-	safe := usableTimeout*timeout - (r.longest - r.mean) + r.computing(l)
-	return min(s.gain, r.throughput*safe/r.peak)
-}
-
-// blameInputs tolerates slow calls if fewer of them were no quicker, and reports whether it does. The inputs have changed, or
-// another queue keeps the pool full. Two queues must not outbid each other, so it tolerates little more, and only once between two probes.
-func (s *search) blameInputs(fewer, more result) bool {
-	stillSlow := min(fewer.mean, more.mean) > s.tolerated
-	quicker := steady*fewer.mean < more.mean && fewer.peak > 2 // two calls are no crowd
-	mayBeCrowd := quicker || fewer.suspect
-	if s.raised || !stillSlow || mayBeCrowd {
-		return false
+	long := r.long() // quick calls may need no place in the pool, so the others bear the whole wait
+	// Nodes repeat the calls that time out for lack of CPUs.
+	usable := usableTimeout*timeout - (r.longest - long) + r.excused
+	if others.leaping { // both lines may form in one pool
+		usable /= 2
 	}
-	*s = search{tolerated: wariness * fewer.high(), raised: true, last: fewer, gain: tolerance, calm: fewer.mean, timedOut: s.timedOut}
-	return true
+	return min(factor, usable/long*min(r.mean()/r.settled, 1))
 }

@@ -13,8 +13,12 @@ const (
 	patience = 30 * time.Second
 	// forgetAfter is the pause after which the next backlog begins anew, because its inputs may differ.
 	forgetAfter = time.Minute
+	// tooSlow is how many times as long as the base calls must take for a growth to be taken back within its round.
+	tooSlow = 3
 	// recheck is how often a full window is asked again.
 	recheck = 250 * time.Millisecond
+	// A failed call keeps its place for as long as a call takes, within these bounds. The first applies while that is unknown.
+	firstRest, longestRest = time.Second, 10 * time.Second
 )
 
 // Load describes a queue's calls at one moment.
@@ -68,19 +72,16 @@ type Window struct {
 	rounds  uint64
 	resized time.Time
 	search  search
-	probe   probe
+	prober  prober
 	// latest is how long the latest success took. A crowd slows the calls that succeed, but an input that hangs does not.
 	latest time.Duration
-	// recent is a moving average of the successes' durations.
-	recent time.Duration
-	// large means that more calls than CPUs ran at the latest success. Fewer cannot be what keeps a neighbor waiting.
-	large bool
-	// running is how many calls run.
-	running int
+	// open counts the calls between Begin and End. Unlike Load.Running, it includes those whose results are being stored.
+	open int
 	// progress is when a call last ended or, in an empty window, began.
 	progress time.Time
 	hang     hang
-	refusals refusals
+	// rests holds until when each failed call keeps its place. One place would otherwise fail a whole backlog in seconds.
+	rests []time.Time
 }
 
 // Limit returns how many calls may run now. It may rise with time alone, so ask again after Recheck while it holds calls back.
@@ -92,8 +93,8 @@ func (w *Window) Limit(now time.Time, l Load) int {
 		w.hang.lent = 0
 		return max(l.CPUs, 1)
 	}
-	limit := w.places(now, w.own(now, l)) - w.refusals.resting(now, l.Running)
-	if _, wait := l.Neighbors.crowd(now, w); !w.slowed(l) && wait < l.Timeout/4 {
+	limit := w.places(now, w.own(now, l)) - w.resting(now, l.Running)
+	if l.Running >= limit && !w.nearTimeout(l) && (w.hang.seen || !w.behind(now, l, now.Sub(w.progress))) {
 		w.hang.grow(now, l, limit, cmp.Or(w.usual(), w.latest))
 	}
 	return limit + w.hang.lent
@@ -101,66 +102,86 @@ func (w *Window) Limit(now time.Time, l Load) int {
 
 // own returns the load of the window's own places: without the lent ones, and with those that failed calls keep.
 func (w *Window) own(now time.Time, l Load) Load {
-	l.Running = max(l.Running-w.hang.lent, min(l.Running, 1)) + w.refusals.resting(now, l.Running)
+	l.Running = max(l.Running-w.hang.lent, min(l.Running, 1)) + w.resting(now, l.Running)
 	return l
 }
 
-// usual returns how long the calls of the latest round took, or 0.
-func (w *Window) usual() time.Duration { return seconds(w.search.last.mean) }
+// resting returns how many places failed calls keep. They keep none if no call runs, because then none was crowded out.
+func (w *Window) resting(now time.Time, running int) int {
+	for len(w.rests) > 0 && (running == 0 || !w.rests[0].After(now)) {
+		w.rests = w.rests[1:]
+	}
+	return len(w.rests)
+}
 
-// slowed reports whether calls are so slow that one which waits for another times out.
-func (w *Window) slowed(l Load) bool { return w.latest > l.Timeout/2 }
+// usual returns how long the calls of the latest round took, or 0.
+func (w *Window) usual() time.Duration { return w.search.last.duration() }
+
+// behind reports whether calls that have run for so long may be waiting behind those of a neighbor.
+func (w *Window) behind(now time.Time, l Load, waited time.Duration) bool {
+	return l.Running > 0 && w.hear(now, l, waited.Seconds()).line()
+}
+
+// nearTimeout reports whether calls are so slow that one which waits for another times out.
+func (w *Window) nearTimeout(l Load) bool { return w.latest > l.Timeout/2 }
 
 // places returns the number of the window's own places.
 func (w *Window) places(now time.Time, l Load) int {
-	quiet := now.Sub(w.progress)
-	wait := max(patience, 4*w.usual())
-	full := l.Running > 0 && l.Running >= int(w.limit)
-	mayTakeLong := l.Timeout > leap*wait && w.hang.timeouts(now, l) < 1
-	if full && mayTakeLong && quiet > wait && !l.Neighbors.anyLarger(w, w.limit) { // calls that take minutes must not wait for each other
-		w.limit = leap * float64(l.Running)
-		w.search = search{}
-		w.probe = probe{}
-		w.progress = now
+	var quiet time.Duration
+	if l.Running > 0 {
+		quiet = now.Sub(w.progress)
+	}
+	if last := &w.search.last; quiet > time.Second && (last.n == 0 || quiet.Seconds() > 6*last.long()) {
+		w.unblock(now, l, quiet)
 	}
 	if w.limit == 0 {
-		if l.Running == 0 {
-			quiet = 0
+		if w.behind(now, l, quiet) {
+			return max(l.Running, l.CPUs)
 		}
-		return w.ramp(now, l, quiet)
-	}
-	if blocked := l.Running > 0 && quiet > max(6*w.usual(), time.Second); blocked { // long calls hold the places, and no experiment can run
-		if before := w.probe.abandon(); before > 0 {
-			w.search = search{timedOut: w.search.timedOut} // the calls take longer than it has seen
-			w.resize(now, before)
-		}
+		return ramp(l, quiet)
 	}
 	w.advance(now, l)
 	floor := l.CPUs
-	if w.probe.running() || w.probe.helped {
+	if w.prober.running != nil || w.prober.helped {
 		floor = min(floor, max(floor/4, 2)) // a pool may have fewer places than the cluster has CPUs
 	}
-	if last := w.search.last; last.peak > 0 && w.limit > tolerance*last.peak {
-		sofar := result{peak: w.limit, cpu: last.cpu, mean: w.round.atLeast(now)}
-		if sofar.excess(l) > tolerance*w.search.tolerated { // the round's result would come too late
+	if last := &w.search.last; last.n > 0 && w.limit > tolerance*last.peak {
+		if w.round.meanAtLeast(now)-excuse(w.limit, last.cpu, l) > tooSlow*w.search.base.mean() { // the round's result would come too late
 			return max(int(last.peak), floor, 1)
 		}
 	}
 	return max(int(w.limit), floor, 1)
 }
 
-// ramp returns how many calls may run after so long without a measurement. It begins slowly, because those calls may yet compute together.
-func (w *Window) ramp(now time.Time, l Load, d time.Duration) int {
-	if slowdown, _ := l.Neighbors.crowd(now, w); slowdown > tolerance {
-		d = seconds(d.Seconds() / (slowdown * slowdown))
+// unblock handles calls that take much longer than the window has seen. They hold its places, so no experiment can run.
+func (w *Window) unblock(now time.Time, l Load, quiet time.Duration) {
+	w.prober.helped = false
+	restart := func(size float64) {
+		w.search = search{timedOut: w.search.timedOut}
+		w.prober = prober{}
+		w.resize(now, size)
 	}
+	wait := max(patience, 4*w.usual())
+	mayTakeLong := l.Timeout > leap*wait && w.hang.timeouts(now, l) < 1
+	switch {
+	case w.behind(now, l, quiet):
+	case w.prober.running != nil:
+		restart(w.prober.running.before.peak)
+	case mayTakeLong && quiet > wait && l.Running >= int(w.limit): // calls that take minutes must not wait for each other
+		restart(leap * float64(l.Running))
+		w.progress = now
+	}
+}
+
+// ramp returns how many calls may run after so long without a measurement. It begins slowly, because those calls may yet compute together.
+func ramp(l Load, d time.Duration) int {
 	return int(math.Round(float64(max(l.CPUs, 1)) * min(1+(blindCalls-1)*math.Pow(d.Seconds()/blindTime.Seconds(), 2), blindCalls)))
 }
 
 // Recheck returns when a limit that holds calls back may have risen.
 func (w *Window) Recheck(now time.Time, l Load) time.Duration {
 	d := min(recheck, l.Timeout/doublings)
-	if rests := w.refusals.rests; len(rests) > 0 {
+	if rests := w.rests; len(rests) > 0 {
 		d = min(d, rests[0].Sub(now))
 	}
 	return max(d, time.Millisecond)
@@ -176,7 +197,7 @@ func (w *Window) Hanging(now time.Time, l Load) time.Duration {
 
 // Base returns how long a call takes without a crowd, and how long the latest ones took. Both are 0 while unknown.
 func (w *Window) Base() (base, latest time.Duration) {
-	return seconds(w.search.tolerated / tolerance), w.usual()
+	return w.search.base.duration(), w.usual()
 }
 
 // Begin records that a call begins. l does not count it yet.
@@ -184,17 +205,13 @@ func (w *Window) Begin(now time.Time, l Load) Ticket {
 	if l.Running == 0 {
 		w.progress = now
 	}
-	if w.hang.since.IsZero() {
-		w.hang.since = now
-	}
-	w.running = l.Running + 1
-	if w.recent == 0 { // its neighbors must know of it before its first result
-		w.large = w.running > l.CPUs
-		l.Neighbors.note(w)
-	}
+	w.hang.begin(now, l)
+	w.round.occupy(now, w.open)
+	w.open++
 	running := w.own(now, l).Running + 1
-	// The first calls of a larger crowd do not wait for all of it.
-	early := float64(running) < 0.6*w.limit && now.Sub(w.resized) < w.usual()/4
+	// The first calls of a larger crowd do not wait for all of it. If most calls are quick, it also takes a while until the others fill the places.
+	filling := float64(running) < 0.7*w.limit || w.search.spread > 2
+	early := filling && now.Sub(w.resized) < w.usual()/4
 	if early || !w.round.join(now, running) {
 		return Ticket{began: now}
 	}
@@ -203,53 +220,60 @@ func (w *Window) Begin(now time.Time, l Load) Ticket {
 
 // End records that a call has ended. l still counts it.
 func (w *Window) End(now time.Time, l Load, t Ticket, c Call) {
-	w.running = l.Running - 1
+	w.round.occupy(now, w.open)
+	if !t.began.IsZero() {
+		w.open = max(w.open-1, 0)
+	}
 	if c.Outcome == Succeeded {
 		w.latest = c.Ran
-		w.recent = (7*cmp.Or(w.recent, c.Ran) + c.Ran) / 8
-		w.large = l.Running > l.CPUs
-		l.Neighbors.note(w)
 	}
-	if w.slowed(l) { // the calls did not hang, so their places are the window's own
+	if w.nearTimeout(l) { // the calls did not hang, so their places are the window's own
 		w.limit += float64(min(w.hang.lent, l.Running))
 		w.hang = hang{}
 	}
 	own := w.own(now, l)
 	if c.Outcome != Returned {
 		w.progress = now
-		w.hang.end(l, c.Outcome == TimedOut)
+		w.hang.end(now, l, c.Outcome == TimedOut)
 	}
-	if c.Outcome == TimedOut && !w.slowed(l) {
+	if c.Outcome == TimedOut && !w.nearTimeout(l) {
 		c.Outcome = Failed
 	}
 	if until := t.began.Add(min(cmp.Or(w.usual(), w.latest, firstRest), longestRest)); c.Outcome == Failed && until.After(now) {
-		w.refusals.rests = append(w.refusals.rests, until)
+		w.rests = append(w.rests, until)
 	}
 	w.search.timedOut = w.search.timedOut || c.Outcome == TimedOut
 	if w.limit == 0 && c.timed() { // the first round takes about another call's time
-		w.limit = float64(max(own.Running, w.ramp(now, l, 2*c.Ran)))
+		w.limit = float64(max(own.Running, ramp(l, 2*c.Ran)))
 	}
 	w.round.end(now, own.Running, t.round == w.rounds+1, t.began, c)
 	w.advance(now, own)
 }
 
-// advance sets the next limit if the round is over, or a probe is due.
+// advance sets the next limit if the round is over, or a probe should begin.
 func (w *Window) advance(now time.Time, l Load) {
-	if r, over := w.round.result(now, w.search.last.longest); over {
-		w.resize(now, w.next(now, r, l))
+	waited := w.round.stalled(now)
+	hanging := waited > min(l.Timeout/6, patience) && !w.behind(now, l, waited)
+	if hanging || w.round.complete(now) {
+		w.resize(now, w.next(now, w.round.result(now, l, hanging), l))
 	}
-	if last := w.search.last; w.probe.isDue(now) && last.peak > 0 {
-		w.probe.begin(last)
-		w.search.raised = false
-		w.resize(now, min(w.limit, last.peak)*depth)
+	if s, p := &w.search, &w.prober; s.last.n > 0 && p.running == nil {
+		if due := p.isDue(now); due || p.joins(now, s, w.hear(now, l, s.last.mean())) {
+			w.resize(now, min(w.limit, p.begin(now, s, due)))
+		}
 	}
+	w.tell(now, l)
 }
 
 // resize begins a round.
 func (w *Window) resize(now time.Time, limit float64) {
 	w.resized = now
 	w.limit = min(max(math.Round(limit), 1), math.MaxInt32)
-	w.round = round{varied: w.round.varied, later: true}
+	aim := rough()
+	if e := w.prober.running; e != nil && e.measuring || e == nil && w.prober.helped {
+		aim = fine()
+	}
+	w.round = round{longestEver: w.round.longestEver, wanted: aim.calls(w.search.spread, w.limit)}
 	w.rounds++
 }
 
@@ -261,38 +285,19 @@ func (w *Window) next(now time.Time, r result, l Load) float64 {
 		}
 		return r.peak / 2
 	}
-	r.others, _ = l.Neighbors.crowd(now, w)
-	r.shared = l.Neighbors.anySlowed(w)
-	r.company = l.Neighbors.anyLarge(w)
-	r.suspect = l.Neighbors.anyLarger(w, r.peak)
-	if w.probe.running() {
-		return w.probe.next(now, r, &w.search, l)
+	s, p := &w.search, &w.prober
+	previous := s.last.peak
+	s.learn(r)
+	if p.running != nil {
+		return p.next(now, s, w.hear(now, l, p.running.before.mean()))
 	}
-	if size, crowded := w.refusals.observe(r, r.peak <= float64(l.CPUs)); size > 0 {
-		if crowded {
-			w.search.gain = 0
-			w.search.wary = true
-		}
-		return size
-	}
-	size, crowded := w.search.next(r, l)
-	if crowded && w.search.unproven > 0 && r.peak > float64(l.CPUs) {
-		w.probe.begin(r)
-		w.probe.first = true
-		size = min(size, w.search.unproven) / 2
-		w.search.unproven = 0
-		return size
-	}
-	if crowded && r.suspect && r.mean > w.search.tolerated {
-		l.Neighbors.probeLarger(now, w, r.peak)
-	}
-	if crowded && (w.search.raised || r.shared) {
-		w.probe.schedule(now, r)
+	others := w.hear(now, l, r.mean())
+	size := s.next(previous, l, others)
+	if p.doubts(now, s, size, others) {
+		return min(size, p.begin(now, s, true))
 	}
 	if size > r.peak {
 		size = max(size, r.peak+1, w.limit)
 	}
 	return size
 }
-
-func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }

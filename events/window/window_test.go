@@ -217,3 +217,40 @@ func TestLongCallsDoNotKeepAWindowBelowTheCPUs(t *testing.T) {
 		}
 	}
 }
+
+// Nodes may report any outcome and duration, and a leader adopts calls that it has not seen begin.
+func TestAnIdleWindowAlwaysLetsACallBegin(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(300) {
+		r := rand.New(rand.NewPCG(seed, 3))
+		duration := func() time.Duration { return time.Duration(r.IntN(2)) * time.Duration(math.Pow(10, 10*r.Float64())) }
+		var neighbors window.Neighbors
+		var windows [2]window.Window
+		var running [2][]window.Ticket
+		now := time.Unix(1e9, 0)
+		for range 2000 {
+			now = now.Add(duration() / 10)
+			i := r.IntN(2)
+			w := &windows[i]
+			load := window.Load{Running: r.IntN(len(running[i]) + 1), CPUs: cpus, Timeout: 5 * time.Second, Neighbors: &neighbors}
+			limit := w.Limit(now, load)
+			if load.Running == 0 && limit < 1 || limit > math.MaxInt32+1000 {
+				t.Fatalf("seed %d: the limit is %d while %d calls run", seed, limit, load.Running)
+			}
+			switch n := len(running[i]); {
+			case n > 0 && r.IntN(2) == 0:
+				k := r.IntN(n)
+				outcome := []window.Outcome{window.Succeeded, window.Outcome(r.IntN(4))}[r.IntN(2)]
+				w.End(now, load, running[i][k], window.Call{Outcome: outcome, Ran: duration(), CPU: duration()})
+				running[i] = slices.Delete(running[i], k, k+1)
+			case r.IntN(20) == 0:
+				running[i] = append(running[i], window.Ticket{})
+			default:
+				running[i] = append(running[i], w.Begin(now, load))
+			}
+			if base, latest := w.Base(); base < 0 || latest < 0 {
+				t.Fatalf("seed %d: a call takes %v, and %v without a crowd", seed, latest, base)
+			}
+		}
+	}
+}

@@ -86,10 +86,12 @@ func TestIntegrationQueuesKeepTheirFloors(t *testing.T) {
 	for app, w := range map[string]struct {
 		queues, events, hanging, places int
 		query, timeout                  time.Duration
-		refuses                         bool
+		// apart puts each queue into an app of its own.
+		refuses, apart bool
 	}{
 		"one-queue":  {queues: 1, events: 1500, places: 12, query: 200 * ms, timeout: 10 * time.Second},
 		"two-queues": {queues: 2, events: 900, places: 8, query: 200 * ms, timeout: 10 * time.Second},
+		"two-apps":   {queues: 2, events: 1200, places: 16, query: 300 * ms, timeout: 10 * time.Second, apart: true},
 		"slow-calls": {queues: 2, events: 400, places: 20, query: 2 * time.Second, timeout: 30 * time.Second},
 		"refusals":   {queues: 1, events: 800, places: 10, query: 500 * ms, timeout: 30 * time.Second, refuses: true},
 		"hanging":    {queues: 1, events: 20, hanging: 300, places: 100, timeout: 10 * time.Second},
@@ -105,7 +107,14 @@ func TestIntegrationQueuesKeepTheirFloors(t *testing.T) {
 			defer server.CloseClientConnections()
 			o := operator{t, c.nodes[0].dir}
 			queues := []string{"a", "b"}[:w.queues]
+			appOf := func(queue string) string {
+				if w.apart && queue != "a" {
+					return app + "-" + queue
+				}
+				return app
+			}
 			for _, q := range queues {
+				app := appOf(q)
 				o.do("deploy %s %s --app %s --runtime go --timeout %v --set network=%s --env PARTNER_URL=%s", q, program, app, w.timeout, server.Listener.Addr(), server.URL)
 				o.do("queue create %s --app %s", q, app)
 				o.do("trigger create %[1]s %[1]s --queue %[1]s --app %s", q, app)
@@ -117,7 +126,7 @@ func TestIntegrationQueuesKeepTheirFloors(t *testing.T) {
 					all = append(all, wire.Publication{Event: wire.Event{ContentType: "application/json", Text: fmt.Sprintf(`"%s%d"`, prefix, i)}})
 				}
 				for some := range slices.Chunk(all, 100) {
-					_, err := c.client().Publish(t.Context(), app, "queue", queue, some...)
+					_, err := c.client().Publish(t.Context(), appOf(queue), "queue", queue, some...)
 					check(t, err)
 				}
 			}
