@@ -33,7 +33,7 @@ func (p *planner) function(name string, in wire.AppFunction, force bool) {
 	if p.timeout > 0 {
 		cfg.TimeoutMs = uint64(p.timeout.Milliseconds())
 	}
-	cfg = p.Before.WithNetworkRules(p.app, state.WithDefaults(cfg))
+	cfg = CompleteConfig(p.Before, p.app, cfg)
 	live := p.live(name)
 	step := wire.PlanStep{Action: actionOf(live != nil), Kind: "function", Name: name}
 	for _, number := range []uint64{live.GetOther(), live.GetVersion()} {

@@ -66,7 +66,7 @@ func (s *Functions) inspect(c *rest.Request, in wire.InspectRequest) error {
 		return rest.BadRequest(err.Error())
 	}
 	description, err := s.Deployer.Inspect(c.R.Context(), view, deploy.Request{
-		Op: &clusterpb.Deploy{App: string(app), Name: c.R.PathValue("name"), Config: view.WithNetworkRules(app, state.WithDefaults(cfg)), Staged: true},
+		Op: &clusterpb.Deploy{App: string(app), Name: c.R.PathValue("name"), Config: deploy.CompleteConfig(view, app, cfg), Staged: true},
 		ID: c.ID, Env: in.Env, Caller: c.Caller, FailOn: in.FailOn,
 	})
 	if err != nil {
@@ -90,7 +90,7 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 	if timeout := s.Deployer.FunctionTimeout; timeout > 0 {
 		cfg.TimeoutMs = uint64(timeout.Milliseconds())
 	}
-	cfg = view.WithNetworkRules(app, state.WithDefaults(cfg))
+	cfg = deploy.CompleteConfig(view, app, cfg)
 	deploy.ScreenVersion(view, app, name, cfg)
 	if in.Flags != nil {
 		if err := deploy.RecordFlags(cfg, *in.Flags); err != nil {
