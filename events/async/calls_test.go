@@ -195,6 +195,8 @@ func TestAcceptedCallRunsAndKeepsItsResult(t *testing.T) {
 	}
 	if _, err := o.calls.Status(t.Context(), "other", "small"); !errors.Is(err, events.ErrNotFound) {
 		t.Errorf("another app sees the call: %v", err)
+	} else if text := err.Error(); !strings.HasPrefix(text, "app other has no call small") || !strings.Contains(text, "option app") {
+		t.Errorf("the error lacks the app or the remedy: %v", err)
 	}
 	all, err := o.calls.List(t.Context(), "default", Query{Limit: 10})
 	if err != nil || all.More || len(all.Calls) != 2 {

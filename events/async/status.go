@@ -85,6 +85,12 @@ func (c *Calls) Status(ctx context.Context, app, id string) (*Status, error) {
 	return c.withResult(ctx, app, id, s)
 }
 
+// UnknownCall returns the error for an ID that an app does not have. It matches events.ErrNotFound.
+func UnknownCall(app, id string) error {
+	return errdefs.New(events.ErrNotFound, fmt.Sprintf("app %s has no call %s, or its status has expired; "+
+		"for a call of another app, pass that app as the SDK's option app, or as --app", app, id))
+}
+
 // withResult completes the status that a call has in its queue, which is nil if it has left that.
 func (c *Calls) withResult(ctx context.Context, app, id string, s *Status) (*Status, error) {
 	items, err := c.cfg.Store.GetMany(ctx, []*eventspb.ItemName{{Keyspace: dispatch.ResultKeyspace(app), Key: id}, {Keyspace: progressKeyspace(app), Key: id}})
@@ -100,7 +106,7 @@ func (c *Calls) withResult(ctx context.Context, app, id string, s *Status) (*Sta
 		s = &Status{ID: id, Result: *r}
 	}
 	if s == nil {
-		return nil, fmt.Errorf("call %s: %w", id, events.ErrNotFound)
+		return nil, UnknownCall(app, id)
 	}
 	s.revision = result.GetRevision()
 	s.Progress = progress.GetValue()
@@ -226,7 +232,7 @@ func (c *Calls) Cancel(ctx context.Context, app, id string) (overlaps bool, _ er
 		return false, err
 	}
 	if !s.Live() {
-		return false, fmt.Errorf("call %s has already finished: %w", id, events.ErrNotFound)
+		return false, errdefs.New(events.ErrNotFound, fmt.Sprintf("call %s has already finished", id))
 	}
 	if s.Status == StatusWaiting {
 		removed, err := c.remove(ctx, app, s)

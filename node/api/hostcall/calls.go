@@ -65,7 +65,7 @@ func (s *Server) findCall(ctx context.Context, r *request) (*async.Status, error
 	}
 	err = s.mayInvoke(r, call.Function)
 	if err != nil && r.on.App != r.caller.App { // the denial would tell another app's IDs and functions
-		return nil, problem(frame.ErrorNotFound, "call %s: no such message", r.Target)
+		return nil, async.UnknownCall(r.on.App, r.Target)
 	}
 	return call, err
 }
