@@ -130,8 +130,8 @@ export interface EventOptions {
 	dedup?: string;
 	/** Takes the place of the waiting one with the same `dedup` instead. This and the next three are for calls and queues. */
 	replace?: boolean;
-	/** Milliseconds before it may begin. */
-	delay?: number;
+	/** Milliseconds before it may begin, or the time at which it may. */
+	delay?: number | Date;
 	/** Whose work it is, such as a customer's. Groups take turns. */
 	group?: string;
 	priority?: Priority;
@@ -349,6 +349,8 @@ export class Client {
 /** A call or an event that a fake cluster has accepted. */
 export interface FakeCall extends Omit<EventOptions, 'type' | 'contentType'> {
 	id: string;
+	/** In milliseconds, also if it was given as a time. */
+	delay?: number;
 	/** The function's name, or a source such as "queue/orders". */
 	target: string;
 	/** As a handler gets it. */

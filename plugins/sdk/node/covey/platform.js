@@ -26,11 +26,12 @@ async function ask(remote, op, target, { body, contentType }, options = [], sign
 
 // optionsOf returns the pairs for the options of a submitted call or an event.
 function optionsOf({ type, key, dedup, delay, group, priority, replace, attributes = {} }) {
-	if (delay !== undefined && !(delay >= 0 && delay < 1e15)) {
-		throw new CoveyError('InvalidRequest', `a delay must be a number of milliseconds from 0 up, not ${delay}`, { platform: true });
+	const delayMs = delay instanceof Date ? Math.max(delay.getTime() - Date.now(), 0) : delay;
+	if (delayMs !== undefined && !(delayMs >= 0 && delayMs < 1e15)) {
+		throw new CoveyError('InvalidRequest', `a delay must be a Date, or a number of milliseconds from 0 up, not ${delay}`, { platform: true });
 	}
 	return [
-		...Object.entries(attributes), ['type', type], ['covey-key', key], ['covey-dedup', dedup], ['covey-delay', delay && Math.round(delay)],
+		...Object.entries(attributes), ['type', type], ['covey-key', key], ['covey-dedup', dedup], ['covey-delay', delayMs && Math.round(delayMs)],
 		['covey-group', group], ['covey-priority', priority], ['covey-replace', replace ? 'true' : undefined],
 	];
 }

@@ -162,3 +162,14 @@ test('the name of a group selects no app', async (t) => {
 	await covey.submit('report', {}, { group: 'g2@shop' });
 	assert.equal((await covey.group('g2@shop').wait()).total, 1);
 });
+
+test('a delay may be a time', async (t) => {
+	const cluster = covey.fakeCluster({ functions: { report: () => 1 } });
+	t.after(() => cluster.close());
+	const delay = new Date(Date.now() + 3_600_000);
+	await covey.submit('report', {}, { delay });
+	await covey.submitAll('report', [1], { delay });
+	await covey.submit('report', {}, { delay: new Date(0) });
+	await assert.rejects(covey.submit('report', {}, { delay: new Date('soon') }), { type: 'InvalidRequest', message: /not Invalid Date/ });
+	assert.deepEqual(cluster.calls.map((call) => Math.round(call.delay / 600_000)), [6, 6, 0]);
+});

@@ -178,7 +178,7 @@ class Source:
         type: str | None = None,
         key: str | None = None,
         dedup: str | None = None,
-        delay: _Seconds | None = None,
+        delay: _Seconds | datetime | None = None,
         attributes: Mapping[str, object] | None = None,
         group: str | None = None,
         priority: _Priority | None = None,
@@ -191,7 +191,7 @@ class Source:
         type: str | None = None,
         key: str | None = None,
         dedup: str | None = None,
-        delay: _Seconds | None = None,
+        delay: _Seconds | datetime | None = None,
         attributes: Mapping[str, object] | None = None,
         group: str | None = None,
         priority: _Priority | None = None,
@@ -291,7 +291,7 @@ class Client:
         key: str | None = None,
         dedup: str | None = None,
         replace: bool = False,
-        delay: _Seconds | None = None,
+        delay: _Seconds | datetime | None = None,
         attributes: Mapping[str, object] | None = None,
     ) -> str: ...
     async def asubmit(
@@ -304,7 +304,7 @@ class Client:
         key: str | None = None,
         dedup: str | None = None,
         replace: bool = False,
-        delay: _Seconds | None = None,
+        delay: _Seconds | datetime | None = None,
         attributes: Mapping[str, object] | None = None,
     ) -> str: ...
     def submit_all(
@@ -315,7 +315,7 @@ class Client:
         group: str | None = None,
         priority: _Priority | None = None,
         key: str | None = None,
-        delay: _Seconds | None = None,
+        delay: _Seconds | datetime | None = None,
         attributes: Mapping[str, object] | None = None,
         each: Callable[[_Payload], Mapping[str, Any]] | None = None,
     ) -> list[str]: ...
@@ -327,7 +327,7 @@ class Client:
         group: str | None = None,
         priority: _Priority | None = None,
         key: str | None = None,
-        delay: _Seconds | None = None,
+        delay: _Seconds | datetime | None = None,
         attributes: Mapping[str, object] | None = None,
         each: Callable[[_Payload], Mapping[str, Any]] | None = None,
     ) -> list[str]: ...

@@ -10,7 +10,7 @@ from base64 import b64decode
 
 from ._errors import Cancelled, Error, NotFound, NotStarted, Timeout
 from ._host import Reply, encode
-from ._platform import Operations, _millis, _options, _sync_and_async
+from ._platform import Operations, _delay_millis, _millis, _options, _sync_and_async
 
 TYPE_CHECKING = False  # Importing typing would slow a function's first call.
 if TYPE_CHECKING:
@@ -63,7 +63,7 @@ class Client(Operations):
         group: str | None = None,
         priority: str | None = None,
         key: str | None = None,
-        delay: float | timedelta | None = None,
+        delay: float | timedelta | datetime | None = None,
         attributes: Mapping[str, object] | None = None,
         each: Callable[[Any], Mapping[str, Any]] | None = None,
     ) -> Steps[list[str]]:
@@ -292,7 +292,8 @@ class _Submission:
     ) -> None:
         self.body, content_type = encode(payload)
         self.content_type = content_type or "application/octet-stream"
-        self._options = _options(None, group=group, priority=priority, key=key, dedup=dedup, delay=_millis(delay), replace=replace and "true" or None)
+        delay_ms = _delay_millis(delay)
+        self._options = _options(None, group=group, priority=priority, key=key, dedup=dedup, delay=delay_ms, replace=replace and "true" or None)
 
     def options(self, attributes: Mapping[str, object] | None) -> list[tuple[str, str]]:
         return _options(attributes) + self._options

@@ -75,15 +75,24 @@ def _millis(span):
     if span is None:
         return None
     seconds = span.total_seconds() if hasattr(span, "total_seconds") else span
-    if not 0 <= seconds < 1e12:
+    if not hasattr(seconds, "__float__") or not 0 <= seconds < 1e12:
         raise Error("InvalidRequest", f"a time must be a number of seconds from 0 up, not {span!r}", platform=True)
     return int(seconds * 1000)
+
+
+def _delay_millis(delay):
+    """Convert a delay as _millis does, or the datetime at which it ends."""
+    if not hasattr(delay, "timestamp"):
+        return _millis(delay)
+    if delay.utcoffset() is None:  # Python would take it for local time, and Celery for UTC.
+        raise Error("InvalidRequest", f"the delay {delay} has no time zone; give it one, as in datetime.now(timezone.utc)", platform=True)
+    return _millis(max(delay.timestamp() - time.time(), 0))
 
 
 def _enqueue(op, target, payload, attributes, delay, replace, **options):
     """Submit an event or asynchronous call and return its id."""
     body, content_type = encode(payload)
-    options = _options(attributes, delay=_millis(delay), replace="true" if replace else None, **options)
+    options = _options(attributes, delay=_delay_millis(delay), replace="true" if replace else None, **options)
     reply = yield op, target, body, content_type, options
     return reply.attributes.get("covey-id", "")
 
@@ -350,7 +359,7 @@ class Operations:
         key: calls with the same key run in order, one at a time.
         dedup: further calls with the same id are dropped for ten minutes, and get this call's id.
         replace: take the place of the waiting call with the same dedup instead.
-        delay: the seconds, or the timedelta, before the call may begin.
+        delay: the seconds, or the timedelta, before the call may begin. An aware datetime names that moment instead.
         """
         return (yield from _enqueue("submit", name, payload, attributes, delay, replace, key=key, dedup=dedup, group=group, priority=priority))
 

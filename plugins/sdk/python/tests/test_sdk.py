@@ -104,6 +104,19 @@ class ClusterTest(unittest.TestCase):
         self.assertEqual((call.key, call.delay, call.attributes, call.status), ("k", 60, {"a": "1"}, "waiting"))
         self.assertEqual((message.target, message.payload, message.dedup), ("queue/mail", b"hello", "d"))
 
+    def test_a_delay_may_be_a_time(self):
+        now, hour = datetime.datetime.now(datetime.timezone(datetime.timedelta(hours=9))), datetime.timedelta(hours=1)
+        with covey.testing.Cluster(["report"]) as cluster:
+            covey.submit("report", delay=now + hour)
+            covey.submit_all("report", [1], delay=now + hour)
+            covey.submit("report", delay=now - hour)
+            with self.assertRaisesRegex(covey.Error, "has no time zone"):
+                covey.submit("report", delay=now.replace(tzinfo=None))
+            for bad in "60", now.date():
+                with self.assertRaisesRegex(covey.Error, "number of seconds"):
+                    covey.submit("report", delay=bad)
+        self.assertEqual([round(call.delay / 600) for call in cluster.calls], [6, 6, 0])
+
     def test_a_groups_name_selects_no_app(self):
         with covey.testing.Cluster({"report": lambda event, context: 1}):
             with self.assertRaisesRegex(covey.NotFound, r"write group\('g2', app='shop'\)"):
