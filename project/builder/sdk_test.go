@@ -38,6 +38,23 @@ func TestIntegrationWorkspaceNeedsNoCopyOfTheSDK(t *testing.T) {
 	}
 }
 
+func TestIntegrationBuildWithoutAModuleNamesARemedyThatWorks(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	dir := testenv.Tree(t, map[string]string{"main.go": `package main; import _ "github.com/covey-dev/covey/plugins/sdk/go"; func main() {}`})
+	build := func() error {
+		_, err := compile(t.Context(), dir, wire.Platform{OS: "linux", Arch: runtime.GOARCH}, Options{Dir: t.TempDir(), Output: io.Discard})
+		return err
+	}
+	if err := build(); err == nil || !strings.Contains(err.Error(), "run `go mod init example.com/NAME` in "+dir) {
+		t.Fatalf("got %v", err)
+	}
+	sh(t, dir, "go mod init example.com/hello")
+	if err := build(); err != nil {
+		t.Errorf("after the remedy: %v", err)
+	}
+}
+
 func TestIntegrationBuildThatNeedsCgoSaysSo(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
