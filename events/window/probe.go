@@ -10,8 +10,9 @@ import (
 // If the calls are then quicker than expected, the pool may still be full, so it goes on halving. If they are no quicker at all,
 // the inputs are to blame, and the window returns to its size with a higher base.
 const (
-	// depth is how busy a probe keeps the pool if the base is right. A base that no probe has tested gets firstDepth.
-	depth, firstDepth = 0.7, 0.5
+	// depth is how busy a probe keeps the pool if the base is right. A base that no probe has tested gets
+	// firstDepth. A window with a tested one that only joins a probe gives up its line, and little more.
+	depth, firstDepth, joinDepth = 0.7, 0.45, 0.9
 	// deepest is the least part of its size that a window keeps at first.
 	deepest = 0.15
 	// A window doubts its base once it has shrunk or grown by this factor without getting out of the crowd.
@@ -27,9 +28,10 @@ const (
 type prober struct {
 	// running is nil between probes.
 	running *probe
-	// tested means that a probe has measured the base. Until then, first is the size at which a round has.
-	tested bool
-	first  float64
+	// tested means that a probe has measured the base. Until then, first is the size at
+	// which a round has, and late means that a neighbor may have kept a line meanwhile.
+	tested, late bool
+	first        float64
 	// largest is the largest size that the window has kept since the last probe, and calm the latest that has followed a round without a crowd.
 	largest, calm float64
 	// helped means that calls were better during the last probe.
@@ -60,6 +62,7 @@ func (p *prober) doubts(now time.Time, s *search, size float64, others news) boo
 	r := s.last
 	if p.largest == 0 {
 		p.first = r.peak
+		p.late = others.line()
 	}
 	p.largest = max(p.largest, min(size, r.peak))
 	if s.slowdown < steady {
@@ -102,9 +105,11 @@ func (p *prober) begin(now time.Time, s *search, own bool) float64 {
 	if c.atLeast(0) < slow { // its first calls were no crowd by themselves
 		p.first = 0
 	}
-	busy := firstDepth
-	if p.tested {
-		busy = depth
+	busy := depth
+	if !p.tested {
+		busy = firstDepth
+	} else if !own {
+		busy = joinDepth
 	}
 	stillGrowing := min(max(r.settled/r.mean()/c.refused.value, 1), slow)
 	return r.peak * max(busy/c.atLeast(0)/stillGrowing, deepest)
@@ -114,10 +119,15 @@ func (p *prober) begin(now time.Time, s *search, own bool) float64 {
 func (p *prober) next(now time.Time, s *search, others news) float64 {
 	r, e := s.last, p.running
 	e.found = improved(e.found, r.tally, 2)
-	quicker := e.previous.against(e.found).atLeast(1) > 1.2
-	baseTooHigh := compare(e.found, e.known, 0).slower.atMost(1) < 0.95 || r.peak < p.first
+	quicker := e.previous.against(e.found).atLeast(1) > 1.15
+	errors := 1.0
+	if p.tested {
+		errors = 1.5
+	}
+	baseTooHigh := compare(e.found, e.known, 0).slower.atMost(errors) < 0.95 || r.peak < p.first
 	// In the first round, the neighbors' slowdown is still that from before the probe.
-	stillCrowded := compare(e.found, e.known, r.excused).atLeast(1) > crowded || others.slowdown > crowded && e.held > 0
+	blamed := p.late && others.slowdown > crowded && e.held > 0
+	stillCrowded := blamed || compare(e.found, e.known, r.excused).atLeast(1) > crowded
 	e.measuring = quicker && r.peak > 2 && (baseTooHigh || stillCrowded)
 	if e.measuring {
 		e.previous = r
@@ -136,6 +146,9 @@ func (p *prober) next(now time.Time, s *search, others news) float64 {
 // conclude ends the probe, corrects the base, and returns the size to go on with.
 func (p *prober) conclude(now time.Time, s *search) float64 {
 	e := p.running
+	if compare(e.found, s.base, 0).atLeast(1) > 1 && compare(e.found, s.last.tally, 0).atLeast(1) > 1 { // a neighbor's line has drained late
+		e.found = s.last.tally
+	}
 	helped := e.before.against(e.found).atLeast(1) > steady
 	size := e.before.peak
 	tested := true

@@ -5,7 +5,7 @@ import "math"
 const (
 	// tolerance is how many times as long as without a crowd calls may take, and tolerableRefusals how many
 	// times as many attempts they may need. Both must exceed 1 to keep a pool busy.
-	tolerance, tolerableRefusals = 1.75, 1.15
+	tolerance, tolerableRefusals = 1.7, 1.15
 	// steady is how much worse counts as no worse. slow is a sign of a crowd, and crowded a sure one.
 	steady, slow, crowded = 1.1, 1.3, 1.5
 	// leap is the largest growth, with which a new window begins.

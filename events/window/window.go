@@ -134,13 +134,15 @@ func (w *Window) places(now time.Time, l Load) int {
 	if last := &w.search.last; quiet > time.Second && (last.n == 0 || quiet.Seconds() > 6*last.long()) {
 		w.unblock(now, l, quiet)
 	}
+	if w.limit > 0 {
+		w.advance(now, l)
+	}
+	if w.search.last.n == 0 && w.behind(now, l, max(quiet, w.latest)) { // it cannot know yet how many calls that line has room for
+		return max(l.Running, l.CPUs)
+	}
 	if w.limit == 0 {
-		if w.behind(now, l, quiet) {
-			return max(l.Running, l.CPUs)
-		}
 		return ramp(l, quiet)
 	}
-	w.advance(now, l)
 	floor := l.CPUs
 	if w.prober.running != nil || w.prober.helped {
 		floor = min(floor, max(floor/4, 2)) // a pool may have fewer places than the cluster has CPUs
