@@ -11,15 +11,15 @@ import (
 // the inputs are to blame, and the window returns to its size with a higher base.
 const (
 	// depth is how busy a probe keeps the pool if the base is right. A base that no probe has tested gets
-	// firstDepth. A window with a tested one that only joins a probe gives up its line, and little more.
-	depth, firstDepth, joinDepth = 0.7, 0.45, 0.9
+	// firstDepth. A window with a tested one that only joins a probe gets joinDepth.
+	depth, firstDepth, joinDepth = 0.7, 0.45, 0.8
 	// deepest is the least part of its size that a window keeps at first.
 	deepest = 0.15
 	// A window doubts its base once it has shrunk or grown by this factor without getting out of the crowd.
 	doubtful = 2.5
 	// Regular probes are a power of two of milliseconds apart, and at least probeEvery times a call's duration.
 	// They begin at the same times of the clock in all windows, including those that cannot see each other.
-	probeEvery = 48
+	probeEvery = 56
 	// A window that has its result stays small for up to this many rounds while its neighbors have none.
 	mostHeld = 2
 )
@@ -120,11 +120,7 @@ func (p *prober) next(now time.Time, s *search, others news) float64 {
 	r, e := s.last, p.running
 	e.found = improved(e.found, r.tally, 2)
 	quicker := e.previous.against(e.found).atLeast(1) > 1.15
-	errors := 1.0
-	if p.tested {
-		errors = 1.5
-	}
-	baseTooHigh := compare(e.found, e.known, 0).slower.atMost(errors) < 0.95 || r.peak < p.first
+	baseTooHigh := compare(e.found, e.known, 0).slower.atMost(1) < 0.95 || r.peak < p.first
 	// In the first round, the neighbors' slowdown is still that from before the probe.
 	blamed := p.late && others.slowdown > crowded && e.held > 0
 	stillCrowded := blamed || compare(e.found, e.known, r.excused).atLeast(1) > crowded
