@@ -117,16 +117,46 @@ func unusualPool(seed uint64) workload {
 func keepsFloors(t *testing.T, pool func(seed uint64) workload) {
 	t.Parallel()
 	for seed := *firstPool; seed < *firstPool+*pools; seed++ {
-		w := pool(seed)
-		got := w.run(seed, 0)
-		if got.timeouts > 0 || got.busy < 0.8 || got.mean > 10*got.length || w.queues <= 2 && got.mean > 4*got.length {
-			t.Errorf("seed %d, %d queues, %d places, calls of %v: %v", seed, w.queues, w.pool(0), got.length, got)
-		}
+		checkFloors(t, pool(seed), seed)
+	}
+}
+
+func checkFloors(t *testing.T, w workload, seed uint64) {
+	t.Helper()
+	got := w.run(seed, 0)
+	if got.timeouts > 0 || got.busy < 0.8 || got.mean > 10*got.length || w.queues <= 2 && got.mean > 4*got.length {
+		t.Errorf("seed %d, %d queues, %d places, calls of %v: %v", seed, w.queues, w.pool(0), got.length, got)
 	}
 }
 
 func TestRandomPoolsStayBusyAndNoCallTimesOut(t *testing.T)  { keepsFloors(t, randomPool) }
 func TestUnusualPoolsStayBusyAndNoCallTimesOut(t *testing.T) { keepsFloors(t, unusualPool) }
+
+// In these pools, the first calls are slow by chance, so the window grows to ten or more times the pool's size.
+func TestAProbeDrainsThePoolAfterAnyOvershoot(t *testing.T) {
+	t.Parallel()
+	for _, seed := range []uint64{500165, 500394, 500955} {
+		checkFloors(t, randomPool(seed), seed)
+	}
+}
+
+func TestAPoolStaysBusyThroughASlowSpell(t *testing.T) {
+	length := func(r *rand.Rand, i int) time.Duration {
+		if between(1000, 1240)(i) {
+			return even(time.Second)(r, i)
+		}
+		return even(200*ms)(r, i)
+	}
+	w := workload{calls: 6000, length: length, pool: pool(8, 8), timeout: 30 * time.Second}
+	each(t, map[string]workload{"30 s": w}, func(_ workload, got report) bool {
+		return got.timeouts == 0 && got.busy >= 0.8 && got.mean <= 4*got.length
+	})
+}
+
+func TestHealthyEventsBeginSoonBehindSomeThatFailSlowly(t *testing.T) {
+	w := workload{calls: 600, length: even(50 * ms), timeout: 30 * time.Second, places: 150, bad: between(50, 350), failsAfter: 5 * time.Second}
+	each(t, map[string]workload{"after 5 s": w}, func(w workload, got report) bool { return got.lastBegan-got.firstBad <= 3*w.timeout })
+}
 
 // The quick calls end first, and must not make the window take all calls for quick.
 func TestCallsThatNeedNoPlaceDoNotFloodThePool(t *testing.T) {

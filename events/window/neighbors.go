@@ -96,9 +96,10 @@ func (w *Window) tell(now time.Time, l Load) {
 	}
 	// The neighbors' latest rounds may be from before the calls got slow, or from after they have got slower still.
 	from, to := last.mean()/min(w.search.slowdown, 8)/2, 2*last.long()
+	until := now.Add(time.Duration(last.long() * float64(time.Second))) // a small window may end no call for so long
 	post := func(s signal, value float64) {
-		for i := scale(from); i <= scale(to); i++ {
-			l.Neighbors.scales[i][s].post(now, notice{w, value, now.Add(w.usual() / 2)})
+		for i, highest := scale(from), scale(to); i <= highest; i++ {
+			l.Neighbors.scales[i][s].post(now, notice{w, value, until})
 		}
 	}
 	if e != nil {

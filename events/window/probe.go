@@ -11,8 +11,9 @@ import (
 // the inputs are to blame, and the window returns to its size with a higher base.
 const (
 	// depth is how busy a probe keeps the pool if the base is right. A base that no probe has tested gets
-	// firstDepth. A window with a tested one that only joins a probe gets joinDepth.
-	depth, firstDepth, joinDepth = 0.7, 0.45, 0.8
+	// firstDepth. A window with a tested one that only joins a probe gets joinDepth, which is just enough to drain a line.
+	// One that has its result, and waits for its neighbors, gets heldDepth.
+	depth, firstDepth, joinDepth, heldDepth = 0.7, 0.45, 0.8, 0.75
 	// deepest is the least part of its size that a window keeps at first.
 	deepest = 0.15
 	// A window doubts its base once it has shrunk or grown by this factor without getting out of the crowd.
@@ -50,6 +51,8 @@ type probe struct {
 	// before is the round before the probe, and known the base then. previous is the round before the window last shrank.
 	before, previous result
 	known            tally
+	// drained is the size at which the pool has no line if that base is right.
+	drained float64
 	// found sums up the calls at the present size, and held counts their rounds.
 	found tally
 	held  int
@@ -112,7 +115,9 @@ func (p *prober) begin(now time.Time, s *search, own bool) float64 {
 		busy = joinDepth
 	}
 	stillGrowing := min(max(r.settled/r.mean()/c.refused.value, 1), slow)
-	return r.peak * max(busy/c.atLeast(0)/stillGrowing, deepest)
+	full := r.peak / c.atLeast(0) / stillGrowing
+	p.running.drained = joinDepth * full
+	return max(busy*full, deepest*r.peak)
 }
 
 // next takes the search's last round, which belongs to the running probe, and returns the next size.
@@ -124,7 +129,8 @@ func (p *prober) next(now time.Time, s *search, others news) float64 {
 	// In the first round, the neighbors' slowdown is still that from before the probe.
 	blamed := p.late && others.slowdown > crowded && e.held > 0
 	stillCrowded := blamed || compare(e.found, e.known, r.excused).atLeast(1) > crowded
-	e.measuring = quicker && r.peak > 2 && (baseTooHigh || stillCrowded)
+	mayHaveLine := baseTooHigh || stillCrowded || r.peak > e.drained+0.5
+	e.measuring = quicker && r.peak > 2 && mayHaveLine
 	if e.measuring {
 		e.previous = r
 		e.shrank = now
@@ -134,7 +140,7 @@ func (p *prober) next(now time.Time, s *search, others news) float64 {
 	}
 	e.held++
 	if unfinished := !others.probed.IsZero() || others.slowdown > 0; unfinished && e.held <= mostHeld {
-		return r.peak
+		return max(r.peak, e.before.peak*heldDepth/e.before.against(e.found).atLeast(0))
 	}
 	return p.conclude(now, s)
 }

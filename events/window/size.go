@@ -44,22 +44,28 @@ func improved(base, calls tally, errors float64) tally {
 	if base.n == 0 {
 		return calls
 	}
-	switch c := compare(calls, base, 0); {
+	c := compare(calls, base, 0)
+	noSlower := c.slower.atLeast(errors) <= 1
+	switch {
 	case c.refused.atLeast(1) > 1.02: // the calls that got through may be those that need no place in the pool
-	case c.slower.atMost(2) < 1 || c.refused.atMost(2) < 1:
+	case c.slower.atMost(2) < 1 || c.refused.atMost(2) < 1 && noSlower:
 		return calls
-	case c.slower.atLeast(errors) <= 1:
+	case noSlower:
 		return base.plus(calls)
 	}
 	return base
 }
 
-// learn takes a round.
-func (s *search) learn(r result) {
+// learn takes a round. pooled means that a probe has found a pool.
+func (s *search) learn(r result, pooled bool) {
 	if s.base.n == 0 {
 		s.gain = leap
 	}
-	s.base = improved(s.base, r.tally, 1)
+	errors := 1.0
+	if pooled { // the window keeps a line, so rounds that seem alike by chance would raise the base bit by bit
+		errors = 0
+	}
+	s.base = improved(s.base, r.tally, errors)
 	s.slowdown = r.against(s.base).atLeast(1)
 	s.spread = max(r.spread(), 0.8*s.spread)
 	s.last = r

@@ -245,8 +245,12 @@ func (w *Window) End(now time.Time, l Load, t Ticket, c Call) {
 		w.rests = append(w.rests, until)
 	}
 	w.search.timedOut = w.search.timedOut || c.Outcome == TimedOut
-	if w.limit == 0 && c.timed() { // the first round takes about another call's time
-		w.limit = float64(max(own.Running, ramp(l, 2*c.Ran)))
+	if w.limit == 0 && c.timed() {
+		blind := 2 * c.Ran // the first round takes about another call's time
+		if w.behind(now, l, c.Ran) {
+			blind = 0
+		}
+		w.limit = float64(max(own.Running, ramp(l, blind)))
 	}
 	w.round.end(now, own.Running, t.round == w.rounds+1, t.began, c)
 	w.advance(now, own)
@@ -289,7 +293,7 @@ func (w *Window) next(now time.Time, r result, l Load) float64 {
 	}
 	s, p := &w.search, &w.prober
 	previous := s.last.peak
-	s.learn(r)
+	s.learn(r, p.helped)
 	if p.running != nil {
 		return p.next(now, s, w.hear(now, l, p.running.before.mean()))
 	}
