@@ -46,16 +46,31 @@ require (
 `
 
 // WriteSDK replaces dir with this binary's SDK for a language: a Go module, or a directory
-// that contains the package "covey".
+// that contains the package "covey". It also renews the SDKs of other languages that dir has.
 func WriteSDK(dir, lang string) error {
-	parts := sdkParts(lang)
-	if parts == nil {
+	if sdkParts(lang) == nil {
 		return project.Inputf("there is no SDK for %q; choose go, python or nodejs", lang)
+	}
+	var languages []string
+	for other, marker := range map[string]string{language.Go: "go.mod", language.Python: "covey/__init__.py", language.NodeJS: "covey/package.json"} {
+		if _, err := os.Stat(filepath.Join(dir, marker)); err == nil || other == lang {
+			languages = append(languages, other)
+		}
 	}
 	if err := filetree.Remove(dir); err != nil {
 		return err
 	}
-	for _, part := range parts {
+	for _, lang := range languages {
+		if err := addSDK(dir, lang); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addSDK copies one language's SDK into dir. No two SDKs have a file in common.
+func addSDK(dir, lang string) error {
+	for _, part := range sdkParts(lang) {
 		if err := os.CopyFS(filepath.Join(dir, part.dir), part.files); err != nil {
 			return err
 		}

@@ -2,7 +2,9 @@ package builder
 
 import (
 	"io"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
 	"strings"
 	"testing"
@@ -21,6 +23,21 @@ func TestGoSDKRequiresTheModulesThatItIsTestedWith(t *testing.T) {
 	for module := range strings.Lines(string(out)) {
 		if !strings.Contains(sdkModule, module) {
 			t.Fatalf("sdkModule lacks %s", module)
+		}
+	}
+}
+
+func TestOneLanguagesSDKKeepsThoseOfTheOthers(t *testing.T) {
+	t.Parallel()
+	dir := testenv.Tree(t, map[string]string{"covey/outdated.py": ""})
+	for _, lang := range []string{"python", "nodejs", "go", "nodejs"} {
+		if err := WriteSDK(dir, lang); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for name, want := range map[string]bool{"covey/testing.py": true, "covey/index.js": true, "go.mod": true, "covey/outdated.py": false} {
+		if _, err := os.Stat(filepath.Join(dir, name)); (err == nil) != want {
+			t.Errorf("%s: got %v, want it to exist: %v", name, err, want)
 		}
 	}
 }

@@ -38,7 +38,8 @@ An ID works with covey invocation show and covey logs --request-id.
 
 --failed and --slow cover the last hour, or --since up to a day ago. Similar calls share a row.
 --async, --jobs and --running list the asynchronous calls that are unfinished or from the last day.
-So do --group, --error-type, --until and a --status such as waiting, which also select among them.`,
+So do --group, --error-type, --cause, --until and a --status such as waiting, which also select
+among them.`,
 		Example: `  covey invocation list
   covey invocation list shop/report --failed --since 6h
   covey invocation list shop/site --status 5xx --path /api/
