@@ -97,6 +97,16 @@ func conformErrors(u sdkUser) {
 	}
 	u.fails(op("invoke", "task", fields{"crash": "oops"}), "TypeError")
 	u.fails(op("invoke", "task", fields{"status": 404}), "HTTP404")
+	if !u.is("-fake/") && !u.is("/go/") { // a fake retries nothing, and Go returns the error of its context
+		retried := u.submit(fields{"crash": "oops"}, nil)
+		testenv.Eventually(u.t, "a wait that times out names the failure that is being retried", func() error {
+			if err := u.fails(op("wait", retried).with(fields{"timeout": 0.2}), "Timeout"); !strings.Contains(err.Message, "oops") {
+				return fmt.Errorf("got %q", err.Message)
+			}
+			return nil
+		})
+		u.want(op("cancel", retried), true)
+	}
 	for _, s := range []step{op("invoke", "absent", 1), op("submit", "absent", 1), op("status", "absent"), op("wait", "absent"), op("cancel", "absent")} {
 		if err := u.fails(s, "NotFound"); !err.Platform {
 			u.t.Errorf("%s: got %+v", s.Op, err)

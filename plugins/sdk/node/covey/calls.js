@@ -178,22 +178,25 @@ async function wait(via, id, options = {}) {
 function until(done, via, op, target, { app, timeout = Infinity, signal }) {
 	const deadline = performance.now() + timeout;
 	return within(timeout < 0 ? timeout : timeout + answerTime, signal, async (/** @type {AbortSignal} */ both) => {
-		for (let answered = false; ;) {
+		/** @type {Fields | undefined} */
+		let state;
+		for (;;) {
 			const held = Math.ceil(Math.min(Math.max(deadline - performance.now(), 0), maxWait));
 			try {
-				const state = await askJSON(via, op, target, nothing, [['covey-app', app], ['covey-wait', held]], both);
-				if (done(state)) {
-					return state;
+				const answer = await askJSON(via, op, target, nothing, [['covey-app', app], ['covey-wait', held]], both);
+				if (done(answer)) {
+					return answer;
 				}
-				answered = true;
+				state = answer;
 			} catch (err) {
 				const isOutage = err instanceof CoveyError && (err.notStarted || err.type === 'OutcomeUnknown');
-				if (!answered || !isOutage) {
+				if (!state || !isOutage) {
 					throw err;
 				}
 			}
 			if (performance.now() >= deadline) {
-				throw platformError('Timeout', `${target} has not ended within the timeout`);
+				const failure = state?.reason ? `; its last attempt failed: ${state.reason}` : '';
+				throw platformError('Timeout', `${target} has not ended within the timeout${failure}`);
 			}
 			await sleep(100); // A node that drains answers at once.
 			both.throwIfAborted();

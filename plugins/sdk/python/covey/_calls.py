@@ -241,20 +241,21 @@ class Group(Selection):
 def _until(done: Callable[[Fields], bool], op: str, target: str, timeout: float | timedelta | None, app: str | None) -> Steps[Fields]:
     """Repeat a request that the node holds until its answer is done. After a first answer, this outlasts an outage."""
     deadline = float("inf") if timeout is None else time.monotonic() + _millis(timeout) / 1000
-    answered = False
+    state: Fields | None = None
     while True:
         left = max(deadline - time.monotonic(), 0)
         limit = None if timeout is None else _millis(left + _ANSWER_TIME)
         try:
-            state = (yield op, target, b"", "", _options(None, app=app, wait=_millis(min(left, _MAX_WAIT)), timeout=limit)).json()
-            if done(state):
-                return state
-            answered = True
+            answer: Fields = (yield op, target, b"", "", _options(None, app=app, wait=_millis(min(left, _MAX_WAIT)), timeout=limit)).json()
+            if done(answer):
+                return answer
+            state = answer
         except Error as err:
-            if not answered or not (isinstance(err, NotStarted) or err.type == "OutcomeUnknown"):
+            if state is None or not (isinstance(err, NotStarted) or err.type == "OutcomeUnknown"):
                 raise
         if time.monotonic() >= deadline:
-            raise Timeout(f"{target} has not ended within the timeout")
+            reason = state.get("reason")
+            raise Timeout(f"{target} has not ended within the timeout" + (f"; its last attempt failed: {reason}" if reason else ""))
         yield 0.1  # A node that drains answers at once.
 
 
