@@ -54,14 +54,18 @@ use_dev() { eval "$(printed '^export COVEY_TOKEN.*' >/dev/null && printed '^expo
 # wheels NAME takes the place of PyPI, with a directory from scripts/install-test-deps.
 wheels() { export PIP_NO_INDEX=1 UV_OFFLINE=1 {PIP,UV}_FIND_LINKS=/usr/local/share/covey-test/$1; }
 
-# release_sdks downloads the SDKs of a release into an empty directory, and takes the place of the registries.
-release_sdks() {
+# own_project moves the app shop to a folder outside the checkout, where the reader's program is.
+own_project() {
 	mkdir "$SCRATCH/home"
 	mv shop "$SCRATCH/home"
 	cd "$SCRATCH/home"
+	export npm_config_offline=true npm_config_cache=$SCRATCH/npm
+}
+
+# release_sdks puts the wheel and the npm package of a release into the current directory.
+release_sdks() {
 	(wheels flit-wheels && SOURCE_DATE_EPOCH=1700000000 "$package_sdks" .)
 	wheels client-wheels
-	export npm_config_offline=true npm_config_cache=$SCRATCH/npm
 }
 
 # azure_packages takes the place of npm's registry, for Microsoft's libraries.
