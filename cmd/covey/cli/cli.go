@@ -29,6 +29,9 @@ func System() Env {
 func Run(ctx context.Context, env Env, args []string) int {
 	sess := &session{printer: printer{env: env}}
 	root := newRoot(sess)
+	if len(args) > 0 && (args[0] == cobra.ShellCompRequestCmd || args[0] == cobra.ShellCompNoDescRequestCmd) {
+		registerFlagCompletions(sess, root)
+	}
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)
 	if err != nil && !sess.ran {

@@ -42,8 +42,7 @@ func groupFlags(cmd *cobra.Command, what string, group, priority *string) {
 
 func priorityFlag(cmd *cobra.Command, what string, priority *string) {
 	cmd.Flags().StringVar(priority, "priority", "", "high, normal or low; a waiting "+what+" of a higher priority goes first")
-	_ = cmd.RegisterFlagCompletionFunc("priority", cobra.FixedCompletions( // the flag exists
-		[]string{wire.PriorityHigh, wire.PriorityNormal, wire.PriorityLow}, cobra.ShellCompDirectiveNoFileComp))
+	completeFlag(cmd, "priority", wire.PriorityHigh, wire.PriorityNormal, wire.PriorityLow)
 }
 
 // invokeCommand is `covey invoke`.

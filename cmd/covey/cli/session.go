@@ -55,7 +55,6 @@ func (s *session) registerFlags(root *cobra.Command) {
 		configurable(root.PersistentFlags(), name)
 	}
 	completeFlag(root, "output", "table", "json")
-	_ = root.RegisterFlagCompletionFunc("context", s.contextNames) // fails only for an unknown flag
 }
 
 // target reads "[APP/]NAME[:QUALIFIER]".
