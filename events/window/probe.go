@@ -94,9 +94,9 @@ func (p *prober) schedule(now time.Time, r result) {
 
 func (p *prober) isDue(now time.Time) bool { return !p.due.IsZero() && !now.Before(p.due) }
 
-// joins reports whether the window should join a neighbor's probe. One whose calls are not slow keeps no line in a pool.
-func (p *prober) joins(now time.Time, s *search, others news) bool {
-	return others.probed.After(p.ended) && s.slowdown > 1.2 && !now.Before(p.rest)
+// mayJoin reports whether the window would join a neighbor's probe. One whose calls are not slow keeps no line in a pool.
+func (p *prober) mayJoin(now time.Time, s *search) bool {
+	return s.slowdown > 1.2 && !now.Before(p.rest)
 }
 
 // begin starts a probe after the search's last round, and returns its size.

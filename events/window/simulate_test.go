@@ -157,6 +157,13 @@ func (s *simulation) load(q *queue) window.Load {
 	return window.Load{Running: q.running, CPUs: s.cpus, Timeout: s.timeout, Neighbors: &s.neighbors}
 }
 
+func (s *simulation) limit(q *queue) int {
+	if s.fixed > 0 {
+		return s.fixed
+	}
+	return q.Limit(s.clock(), s.load(q))
+}
+
 // begin starts the calls that the limit allows, with a third of them for retries. It returns when to try again.
 func (s *simulation) begin(q *queue) time.Duration {
 	for {
@@ -167,7 +174,7 @@ func (s *simulation) begin(q *queue) time.Duration {
 			}
 			return forever
 		}
-		if limit := cmp.Or(s.fixed, q.Limit(s.clock(), s.load(q))); q.running >= min(limit, s.places) {
+		if q.running >= min(s.limit(q), s.places) {
 			return s.now + q.Recheck(s.clock(), s.load(q))
 		}
 		c := &call{queue: q, input: q.next, attempt: 1, began: s.now}
@@ -180,7 +187,10 @@ func (s *simulation) begin(q *queue) time.Duration {
 		} else if !s.isBad(c.input - 1) {
 			s.firstBad = s.now
 		}
-		c.length, c.ticket = s.workload.length(s.random, c.input), q.Begin(s.clock(), s.load(q))
+		c.length = s.workload.length(s.random, c.input)
+		if s.fixed == 0 {
+			c.ticket = q.Begin(s.clock(), s.load(q))
+		}
 		if s.oddFactor > 0 && q.number%2 == 1 {
 			c.length = time.Duration(float64(c.length) * s.oddFactor)
 		}
@@ -227,7 +237,9 @@ func (s *simulation) end(c *call) {
 	} else if c.fails {
 		outcome = window.Failed
 	}
-	q.End(s.clock(), s.load(q), c.ticket, window.Call{Outcome: outcome, Ran: ran})
+	if s.fixed == 0 {
+		q.End(s.clock(), s.load(q), c.ticket, window.Call{Outcome: outcome, Ran: ran})
+	}
 	q.running--
 	q.wake = s.now
 	if c.attempt > 1 {

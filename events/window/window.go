@@ -264,7 +264,7 @@ func (w *Window) advance(now time.Time, l Load) {
 		w.resize(now, w.next(now, w.round.result(now, l, hanging), l))
 	}
 	if s, p := &w.search, &w.prober; s.last.n > 0 && p.running == nil {
-		if due := p.isDue(now); due || p.joins(now, s, w.hear(now, l, s.last.mean())) {
+		if due := p.isDue(now); due || p.mayJoin(now, s) && w.hear(now, l, s.last.mean()).probed.After(p.ended) {
 			w.resize(now, min(w.limit, p.begin(now, s, due)))
 		}
 	}
