@@ -11,6 +11,7 @@ import (
 
 var (
 	pools     = flag.Uint64("pools", 100, "how many random pools each test tries")
+	apart     = flag.Bool("apart", false, "the windows of a random pool cannot see each other, and begin together")
 	firstPool = flag.Uint64("first-pool", 0, "the seed of the first random pool")
 )
 
@@ -55,6 +56,24 @@ func TestQueuesShareAPool(t *testing.T) {
 		"20 places, 2 s":          {queues: 2, calls: 4000, length: even(2 * time.Second), pool: pool(20, 20), timeout: timeout},
 		"100 places, 50 ms":       {queues: 2, calls: 50_000, length: even(50 * ms), pool: pool(100, 100), timeout: timeout},
 	}, func(_ workload, got report) bool {
+		return got.timeouts == 0 && got.busy >= 0.8 && got.mean <= 4*got.length
+	})
+}
+
+// Each node has its own window for a Kafka topic, and cannot see those of the others.
+// Uneven calls can still take over four times as long until a regular probe; the flag -apart shows how often.
+func TestNodesDoNotOutbidEachOther(t *testing.T) {
+	workloads := map[string]workload{}
+	for _, nodes := range []int{2, 3} {
+		for name, w := range map[string]workload{
+			"34 places, 160 ms": {calls: 6000, length: even(160 * ms), pool: pool(34, 34)},
+			"20 places, 1.4 s":  {calls: 1500, length: even(1400 * ms), pool: pool(20, 20)},
+		} {
+			w.queues, w.apart, w.stagger, w.timeout = nodes, true, 20*ms, time.Minute
+			workloads[fmt.Sprintf("%d nodes, %s", nodes, name)] = w
+		}
+	}
+	each(t, workloads, func(_ workload, got report) bool {
 		return got.timeouts == 0 && got.busy >= 0.8 && got.mean <= 4*got.length
 	})
 }
@@ -117,7 +136,11 @@ func unusualPool(seed uint64) workload {
 func keepsFloors(t *testing.T, pool func(seed uint64) workload) {
 	t.Parallel()
 	for seed := *firstPool; seed < *firstPool+*pools; seed++ {
-		checkFloors(t, pool(seed), seed)
+		w := pool(seed)
+		if *apart {
+			w.apart, w.stagger = true, 20*ms
+		}
+		checkFloors(t, w, seed)
 	}
 }
 
@@ -177,6 +200,15 @@ func TestAWrongBaseDoesNotLast(t *testing.T) {
 		workloads[fmt.Sprint("100 ms, then ", later)] = workload{calls: 60_000, length: then(100*ms, 60, later), timeout: 30 * time.Second}
 	}
 	each(t, workloads, func(_ workload, got report) bool { return got.most == ceiling && got.took < 30*time.Second })
+}
+
+func TestAWindowWithoutNeighborsFollowsSlowerInputs(t *testing.T) {
+	workloads := map[string]workload{}
+	for _, later := range []time.Duration{200 * ms, time.Second} {
+		workloads[fmt.Sprint("100 ms, then ", later)] = workload{apart: true, calls: 20_000, length: then(100*ms, 60, later), timeout: 30 * time.Second}
+	}
+	// A regular probe comes within 168 durations of a call, and the window then has to grow.
+	each(t, workloads, func(_ workload, got report) bool { return got.most == ceiling && got.took < 250*got.length })
 }
 
 func TestQueuesThatBeginElsewhereDoNotKeepAPoolIdle(t *testing.T) {

@@ -45,7 +45,7 @@ type prober struct {
 
 // probe is one such experiment.
 type probe struct {
-	// own means that this window has begun it, and not a neighbor. Only that may raise the base.
+	// own means that this window has begun it, and that the others in the pool take part. Only that may raise the base.
 	own           bool
 	began, shrank time.Time
 	// before is the round before the probe, and known the base then. previous is the round before the window last shrank.
@@ -140,7 +140,7 @@ func (p *prober) next(now time.Time, s *search, others news) float64 {
 	}
 	e.held++
 	if unfinished := !others.probed.IsZero() || others.slowdown > 0; unfinished && e.held <= mostHeld {
-		return max(r.peak, e.before.peak*heldDepth/e.before.against(e.found).atLeast(0))
+		return max(r.peak, min(e.drained, e.before.peak*heldDepth/e.before.against(e.found).atLeast(0)))
 	}
 	return p.conclude(now, s)
 }

@@ -36,6 +36,8 @@ type workload struct {
 	cached float64
 	// unordered means that the pool picks any waiting call, as Go's database/sql does.
 	unordered bool
+	// apart means that the windows cannot see each other, like those of several nodes for one Kafka topic.
+	apart bool
 	// unpooled is how many of the last queues do not use the pool.
 	unpooled int
 	// refuses means that the pool fails a call at once if it has no place.
@@ -154,7 +156,11 @@ func (w workload) run(seed uint64, fixed int) report {
 func (s *simulation) isBad(i int) bool { return s.bad != nil && s.bad(i) }
 func (s *simulation) clock() time.Time { return time.Unix(1e9, 0).Add(s.now) }
 func (s *simulation) load(q *queue) window.Load {
-	return window.Load{Running: q.running, CPUs: s.cpus, Timeout: s.timeout, Neighbors: &s.neighbors}
+	l := window.Load{Running: q.running, CPUs: s.cpus, Timeout: s.timeout}
+	if !s.apart {
+		l.Neighbors = &s.neighbors
+	}
+	return l
 }
 
 func (s *simulation) limit(q *queue) int {

@@ -29,7 +29,8 @@ type Load struct {
 	CPUs int
 	// Timeout is the longest that one may run.
 	Timeout time.Duration
-	// Neighbors is shared by the windows whose calls may use the same pools. It may be nil.
+	// Neighbors is shared by the windows whose calls may use the same pools. It is nil if those are on other machines.
+	// They then take part only in the regular probes, so only those raise the base. Otherwise they would outbid each other.
 	Neighbors *Neighbors
 }
 
@@ -300,7 +301,7 @@ func (w *Window) next(now time.Time, r result, l Load) float64 {
 	others := w.hear(now, l, r.mean())
 	size := s.next(previous, l, others)
 	if p.doubts(now, s, size, others) {
-		return min(size, p.begin(now, s, true))
+		return min(size, p.begin(now, s, l.Neighbors != nil))
 	}
 	if size > r.peak {
 		size = max(size, r.peak+1, w.limit)
