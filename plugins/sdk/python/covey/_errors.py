@@ -22,6 +22,8 @@ class Error(Exception):
         """The seconds until the next attempt, up to a day, or zero for the usual backoff. Such a wait uses no attempt, unless the trigger sets attempts."""
         self.stack = stack
         """The called function's stack trace, if available."""
+        if stack:  # Python 3.11 and later print this below the caller's own traceback.
+            self.__notes__ = [f"In the called function:\n{stack}"]
         self.platform = platform
         """True if Covey failed rather than the function. Ignored in a handler's error."""
         self.unhandled = unhandled

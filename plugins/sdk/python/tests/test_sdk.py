@@ -51,6 +51,14 @@ class ContextTest(unittest.TestCase):
 
 
 class ErrorTest(unittest.TestCase):
+    def test_carries_the_traceback_of_the_task(self):
+        def buggy(order, context):
+            return order["itemz"]
+
+        with covey.testing.Cluster({"buggy": buggy}), self.assertRaises(covey.Error) as raised:
+            covey.wait(covey.submit("buggy", {}))
+        self.assertIn('order["itemz"]', raised.exception.__notes__[0])
+
     def test_error(self):
         err = covey.Error("NotFound", "no such bird")
         self.assertEqual((err.type, err.message, str(err)), ("NotFound", "no such bird", "NotFound: no such bird"))
