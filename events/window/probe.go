@@ -10,10 +10,14 @@ import (
 // If the calls are then quicker than expected, the pool may still be full, so it goes on halving. If they are no quicker at all,
 // the inputs are to blame, and the window returns to its size with a higher base.
 const (
-	// depth is how busy a probe keeps the pool if the base is right. A base that no probe has tested gets
-	// firstDepth. A window with a tested one that only joins a probe gets joinDepth, which is just enough to drain a line.
-	// One that has its result, and waits for its neighbors, gets heldDepth.
-	depth, firstDepth, joinDepth, heldDepth = 0.7, 0.45, 0.8, 0.75
+	// depth is how busy a probe keeps the pool if the base is right.
+	depth = 0.7
+	// firstDepth replaces depth for a base that no probe has tested.
+	firstDepth = 0.45
+	// joinDepth is for a window with a tested base that only joins a probe. It is just enough to drain a line.
+	joinDepth = 0.8
+	// heldDepth is for a window that has its result, and waits for its neighbors.
+	heldDepth = 0.75
 	// deepest is the least part of its size that a window keeps at first.
 	deepest = 0.15
 	// A window doubts its base once it has shrunk or grown by this factor without getting out of the crowd.
