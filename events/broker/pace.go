@@ -74,7 +74,7 @@ func (l *leaseManager) admits(q *queueState, p events.Placement, nodes []candida
 			q.cpus += l.cpus(c.node)
 		}
 		if limit := q.window.Limit(now, q.load()); q.calls >= limit {
-			q.hold = hold{eventspb.Hold_REASON_WINDOW, float64(limit), now}
+			q.hold = hold{eventspb.Hold_REASON_WINDOW, float64(max(limit, 1)), now}
 			l.agenda.wakeBy(q, now.Add(q.window.Recheck(now, q.load())))
 			l.leaveLine(q)
 			return false

@@ -232,6 +232,17 @@ func TestMostEventsWaitInsteadOfBeingRefused(t *testing.T) {
 	}, func(w workload, got report) bool { return got.failed < w.calls*2/5 && got.busy >= 0.8 })
 }
 
+// All first calls of the second queue are refused, so it has no call running, and knows no duration.
+func TestAQueueThatBeginsBesideAFullPoolKeepsItsAttempts(t *testing.T) {
+	workloads := map[string]workload{}
+	for _, length := range []time.Duration{500 * ms, 2 * time.Second, 5 * time.Second} {
+		workloads[fmt.Sprint(length)] = workload{
+			queues: 2, stagger: 7 * length / 2, refuses: true, calls: 1500, length: even(length), pool: pool(20, 20), timeout: 30 * time.Second,
+		}
+	}
+	each(t, workloads, func(w workload, got report) bool { return got.failed < w.queues*w.calls*2/5 && got.busy >= 0.8 })
+}
+
 func TestInputsThatFailDoNotHoldOthersBack(t *testing.T) {
 	const timeout = 30 * time.Second
 	workloads := map[string]workload{}

@@ -94,22 +94,36 @@ func (w *Window) Limit(now time.Time, l Load) int {
 		w.hang.lent = 0
 		return max(l.CPUs, 1)
 	}
-	limit := w.places(now, w.own(now, l)) - w.resting(now, l.Running)
+	limit := w.places(now, w.own(now, l)) - w.resting(now, l)
 	if l.Running >= limit && !w.nearTimeout(l) && (w.hang.seen || !w.behind(now, l, now.Sub(w.progress))) {
 		w.hang.grow(now, l, limit, cmp.Or(w.usual(), w.latest))
 	}
-	return limit + w.hang.lent
+	return max(limit+w.hang.lent, 0)
 }
 
 // own returns the load of the window's own places: without the lent ones, and with those that failed calls keep.
 func (w *Window) own(now time.Time, l Load) Load {
-	l.Running = max(l.Running-w.hang.lent, min(l.Running, 1)) + w.resting(now, l.Running)
+	l.Running = max(l.Running-w.hang.lent, min(l.Running, 1)) + w.resting(now, l)
 	return l
 }
 
-// resting returns how many places failed calls keep. They keep none if no call runs, because then none was crowded out.
-func (w *Window) resting(now time.Time, running int) int {
-	for len(w.rests) > 0 && (running == 0 || !w.rests[0].After(now)) {
+// rest lets a failed call keep its place, and tells the neighbors if the failure looks like a full pool's refusal.
+func (w *Window) rest(now time.Time, l Load, began time.Time) {
+	length := cmp.Or(w.usual(), w.latest, firstRest)
+	if until := began.Add(min(length, longestRest)); until.After(now) {
+		w.rests = append(w.rests, until)
+	}
+	sudden := w.latest > 0 && w.search.base.failures == 0 && len(w.rests) > 1
+	if l.Neighbors != nil && (w.search.refused || sudden) {
+		l.Neighbors.refusals.post(now, notice{w, 1, now.Add(4 * length)})
+	}
+}
+
+// resting returns how many places failed calls keep. They keep none if nothing can have crowded them out:
+// no call of this queue runs, and no other queue is being refused.
+func (w *Window) resting(now time.Time, l Load) int {
+	uncrowded := l.Running == 0 && (l.Neighbors == nil || l.Neighbors.refusals.read(now, w) == 0)
+	for len(w.rests) > 0 && (uncrowded || !w.rests[0].After(now)) {
 		w.rests = w.rests[1:]
 	}
 	return len(w.rests)
@@ -242,8 +256,8 @@ func (w *Window) End(now time.Time, l Load, t Ticket, c Call) {
 	if c.Outcome == TimedOut && !w.nearTimeout(l) {
 		c.Outcome = Failed
 	}
-	if until := t.began.Add(min(cmp.Or(w.usual(), w.latest, firstRest), longestRest)); c.Outcome == Failed && until.After(now) {
-		w.rests = append(w.rests, until)
+	if c.Outcome == Failed {
+		w.rest(now, l, t.began)
 	}
 	w.search.timedOut = w.search.timedOut || c.Outcome == TimedOut
 	if w.limit == 0 && c.timed() {

@@ -219,6 +219,7 @@ func TestLongCallsDoNotKeepAWindowBelowTheCPUs(t *testing.T) {
 }
 
 // Nodes may report any outcome and duration, and a leader adopts calls that it has not seen begin.
+// The one exception is for ten seconds after a failure, if the neighbor's calls fail too: they may share a full pool.
 func TestAnIdleWindowAlwaysLetsACallBegin(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(300) {
@@ -227,6 +228,7 @@ func TestAnIdleWindowAlwaysLetsACallBegin(t *testing.T) {
 		var neighbors window.Neighbors
 		var windows [2]window.Window
 		var running [2][]window.Ticket
+		var failed [2]time.Time
 		now := time.Unix(1e9, 0)
 		for range 2000 {
 			now = now.Add(duration() / 10)
@@ -234,7 +236,8 @@ func TestAnIdleWindowAlwaysLetsACallBegin(t *testing.T) {
 			w := &windows[i]
 			load := window.Load{Running: r.IntN(len(running[i]) + 1), CPUs: cpus, Timeout: 5 * time.Second, Neighbors: &neighbors}
 			limit := w.Limit(now, load)
-			if load.Running == 0 && limit < 1 || limit > math.MaxInt32+1000 {
+			refused := now.Sub(failed[i]) <= 10*time.Second && !failed[1-i].IsZero()
+			if load.Running == 0 && limit < 1 && !refused || limit > math.MaxInt32+1000 {
 				t.Fatalf("seed %d: the limit is %d while %d calls run", seed, limit, load.Running)
 			}
 			switch n := len(running[i]); {
@@ -243,6 +246,9 @@ func TestAnIdleWindowAlwaysLetsACallBegin(t *testing.T) {
 				outcome := []window.Outcome{window.Succeeded, window.Outcome(r.IntN(4))}[r.IntN(2)]
 				w.End(now, load, running[i][k], window.Call{Outcome: outcome, Ran: duration(), CPU: duration()})
 				running[i] = slices.Delete(running[i], k, k+1)
+				if outcome == window.Failed || outcome == window.TimedOut {
+					failed[i] = now
+				}
 			case r.IntN(20) == 0:
 				running[i] = append(running[i], window.Ticket{})
 			default:
@@ -251,6 +257,30 @@ func TestAnIdleWindowAlwaysLetsACallBegin(t *testing.T) {
 			if base, latest := w.Base(); base < 0 || latest < 0 {
 				t.Fatalf("seed %d: a call takes %v, and %v without a crowd", seed, latest, base)
 			}
+		}
+	}
+}
+
+// A function with a bug must not wait a second for each failure, unless it may share a full pool with another queue.
+func TestFailedCallsOfAnIdleQueueKeepTheirPlacesOnlyBesideRefusals(t *testing.T) {
+	t.Parallel()
+	for neighborFailures, want := range map[int]int{0: 1, 1: 1, 3: 0} {
+		var busy, broken window.Window
+		now := time.Unix(1e9, 0)
+		idle := window.Load{CPUs: 1, Timeout: time.Minute, Neighbors: new(window.Neighbors)}
+		loaded := idle
+		loaded.Running = 5
+		busy.End(now, loaded, busy.Begin(now, loaded), window.Call{Outcome: window.Succeeded, Ran: time.Second})
+		for range neighborFailures {
+			busy.End(now, loaded, busy.Begin(now, loaded), window.Call{Outcome: window.Failed})
+		}
+		loaded.Running = 1
+		broken.End(now, loaded, broken.Begin(now, idle), window.Call{Outcome: window.Failed})
+		if got := broken.Limit(now, idle); got != want {
+			t.Errorf("after %d failures of a neighbor, the limit is %d", neighborFailures, got)
+		}
+		if got := broken.Limit(now.Add(time.Second), idle); got != 1 {
+			t.Errorf("a second after %d failures of a neighbor, the limit is %d", neighborFailures, got)
 		}
 	}
 }
