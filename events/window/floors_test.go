@@ -163,6 +163,14 @@ func TestAProbeDrainsThePoolAfterAnyOvershoot(t *testing.T) {
 	}
 }
 
+// These pools refuse only the calls that miss a cache, so the more they refuse, the quicker the other calls seem.
+func TestCacheHitsDoNotHideRefusals(t *testing.T) {
+	t.Parallel()
+	for _, seed := range []uint64{700321, 700729} {
+		checkFloors(t, unusualPool(seed), seed)
+	}
+}
+
 func TestAPoolStaysBusyThroughASlowSpell(t *testing.T) {
 	length := func(r *rand.Rand, i int) time.Duration {
 		if between(1000, 1240)(i) {

@@ -109,7 +109,10 @@ func (w *Window) own(now time.Time, l Load) Load {
 
 // rest lets a failed call keep its place, and tells the neighbors if the failure looks like a full pool's refusal.
 func (w *Window) rest(now time.Time, l Load, began time.Time) {
-	length := cmp.Or(w.usual(), w.latest, firstRest)
+	length := cmp.Or(w.latest, firstRest)
+	if s := &w.search; s.last.n > 0 { // quick calls may need no place in the pool, so it goes by the long ones
+		length = time.Duration(max(s.last.long(), s.base.long()) * float64(time.Second))
+	}
 	if until := began.Add(min(length, longestRest)); until.After(now) {
 		w.rests = append(w.rests, until)
 	}
