@@ -236,7 +236,9 @@ func (t *translator) divertedNames(behaviors []*behavior) (guards []*node) {
 			continue
 		}
 		t.note(Fails, b.at, "Covey routes by whole names, so another origin would get paths such as %ss or %[1]s.html; write %[1]s/* and, if you need it, %[1]s", b.prefix)
-		if !b.public {
+		// An endpoint with a parameter takes the longer names, even if another takes all of the behavior's own routes.
+		guarded := func(r siteRoute) bool { return r.guard() != "" && r.overlaps(requests{"ANY", longer + "/{path*}"}) }
+		if !b.public || b.endpoints != nil && slices.ContainsFunc(b.endpoints.routes, guarded) {
 			guards = append(guards, b.at.child("PathPattern"))
 		}
 	}

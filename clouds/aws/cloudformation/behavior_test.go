@@ -200,6 +200,10 @@ func TestAProtectedEndpointLeavesTheOthersOpen(t *testing.T) {
 			cdn{"Api", []cdnEndpoint{{"ANY", "/{p+}", true}}, []cdnBehavior{{"/admin*", "api", true}, {"*", "bucket", false}}},
 			map[string]string{"GET /admin": "nowhere", "GET /admin.html": "nowhere"},
 		},
+		"a start of a name whose folder is public": {
+			cdn{"Api", []cdnEndpoint{{"ANY", "/a/{p+}", false}, {"GET", "/{p+}", true}}, []cdnBehavior{{"/a*", "api", true}, {"*", "bucket", false}}},
+			map[string]string{"GET /ax": "nowhere"},
+		},
 	} {
 		served := c.served(t.Fatal)
 		for request, want := range c.want {
