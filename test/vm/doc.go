@@ -4,7 +4,8 @@
 //
 // QEMU emulates the guests in software, so they run wherever root can create a tap device, and no
 // test depends on their speed. They are in a network namespace that has no route out. The test
-// itself is their gateway, and plays the operator's computer.
+// itself is their gateway, and plays the operator's computer. The cluster's test runs alone, and then
+// the tests with one guest run side by side, one for each processor.
 //
 // A power cut kills QEMU. That loses the guest's page cache, so it finds a missing fsync, but it tears no sector.
 package vm

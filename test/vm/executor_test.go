@@ -20,7 +20,7 @@ const (
 // withCheckout returns a guest that has parts of the checkout in /opt/covey. It has no Go
 // toolchain, so it also gets the test binaries and their programs.
 func withCheckout(t *testing.T, slowdown int) *guest {
-	g := newGuests(t, 1, slowdown)[0]
+	g := newGuest(t, slowdown)
 	g.mib = 4096
 	g.powerOn()
 	built, dir := filepath.Dir(given(t, "COVEY_TEST_PROGRAMS")), t.TempDir()
@@ -40,16 +40,15 @@ func TestVMDemo(t *testing.T) {
 }
 
 func TestVMExecutor(t *testing.T) {
-	g := withCheckout(t, realTime)
-	g.run(noNodeJS)
+	t.Parallel()
 	for _, as := range []struct{ name, before, sudo, skip string }{
 		{name: "root", sudo: "sudo", skip: "^TestSoak|" + tooSlow},
 		{name: "user", skip: "^Test(Soak|Integration)"},
 		{name: "user without user namespaces", before: noUserNamespaces, skip: "^Test(Soak|Integration)"},
 	} {
 		t.Run(as.name, func(t *testing.T) {
-			_, err := g.try(as.before)
-			check(t, err)
+			g := withCheckout(t, realTime)
+			g.run(noNodeJS + "\n" + as.before)
 			for _, pkg := range strings.Fields(shell(t, `cd "$1"; find executor -name '*_test.go' -printf '%h\n' | sort -u`, root)) {
 				t.Run(filepath.Base(pkg), func(t *testing.T) {
 					g.test(t, as.sudo, pkg, "-test.skip '"+as.skip+"'")

@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -97,16 +98,38 @@ type guest struct {
 	qemu    *exec.Cmd // nil while the power is off
 }
 
+// lan connects the guests of all tests. It ends with the process's network namespace.
+var lan struct {
+	sync.Mutex
+	guests int
+}
+
+// plugIn returns the number of a new port on the switch.
+func plugIn(t *testing.T) int {
+	lan.Lock()
+	defer lan.Unlock()
+	if lan.guests == 0 {
+		if routes := shell(t, "ip route show table all | grep -vw lo || true"); routes != "" {
+			t.Fatalf("the guests need an empty network namespace, as make test-vm creates, but there are routes:\n%s", routes)
+		}
+		shell(t, `ip link set lo up; ip link add switch address 52:54:00:00:01:00 type bridge; ip address add $1/24 dev switch; ip link set switch up`, gateway)
+	}
+	lan.guests++
+	return lan.guests
+}
+
+// newGuest returns the only server of a test. It keeps one processor busy, so the test runs beside others.
+func newGuest(t *testing.T, slowdown int) *guest {
+	t.Parallel()
+	return newGuests(t, 1, slowdown)[0]
+}
+
 // newGuests returns servers with new disks on one switch. Their power is off.
 func newGuests(t *testing.T, n, slowdown int) []*guest {
 	image, epoch := given(t, "COVEY_VM_IMAGE"), time.Now()
-	if routes := shell(t, "ip route show table all | grep -vw lo || true"); routes != "" {
-		t.Fatalf("the guests need an empty network namespace, as make test-vm creates, but there are routes:\n%s", routes)
-	}
-	shell(t, `ip link set lo up; ip link add switch address 52:54:00:00:01:00 type bridge; ip address add $1/24 dev switch; ip link set switch up`, gateway)
-	t.Cleanup(func() { shell(t, "ip link delete switch") })
 	var guests []*guest
-	for i := 1; i <= n; i++ {
+	for range n {
+		i := plugIn(t)
 		g := &guest{
 			t: t, name: fmt.Sprint("node-", i), ip: fmt.Sprint(subnet, ".", 10+i), mac: fmt.Sprintf("52:54:00:00:00:%02x", i),
 			image: image, dir: t.TempDir(), mib: 1024, slowdown: slowdown, epoch: epoch, options: "cloud-init=disabled",

@@ -13,7 +13,7 @@ import (
 const runtimes = "runtimes: [go, python, exec]"
 
 func TestVMOneServer(t *testing.T) {
-	g := newGuests(t, 1, realTime)[0]
+	g := newGuest(t, realTime)
 	g.powerOn()
 	g.awaitLogin()
 	g.run("sudo sh -c '" + installCommand(t, current) + "'; echo '" + runtimes + "' | sudo tee -a /etc/covey/node.yaml")
@@ -39,7 +39,7 @@ func TestVMOneServer(t *testing.T) {
 }
 
 func TestVMManagedRuntime(t *testing.T) {
-	g := newGuests(t, 1, realTime)[0]
+	g := newGuest(t, realTime)
 	g.powerOn()
 	g.awaitLogin()
 	g.run("sudo sh -c '" + installCommand(t, current) + "'; echo 'runtimes: [managed]' | sudo tee -a /etc/covey/node.yaml")
