@@ -65,8 +65,11 @@ func TestHostileChildDiesWithTheDaemon(t *testing.T) {
 		})
 		isolated := pidNamespace(processesWith(orphan)[0]) != pidNamespace(os.Getpid())
 		n.kill()
+		// The next daemon may prewarm the function, and that instance has the mark too.
+		old := processesWith(mark)
+		isNew := func(pid int) bool { return !slices.Contains(old, pid) }
 		gone := func() error {
-			if left := append(processesWith(orphan), processesWith(mark)...); len(left) > 0 {
+			if left := append(processesWith(orphan), slices.DeleteFunc(processesWith(mark), isNew)...); len(left) > 0 {
 				return fmt.Errorf("processes %v are left", left)
 			}
 			return nil
