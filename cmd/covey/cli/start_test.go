@@ -7,11 +7,14 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 func TestDevPrintsWorkingExports(t *testing.T) {
@@ -66,8 +69,13 @@ func TestOtherSystemsAreToldToUseACluster(t *testing.T) {
 // see docs/adr/0047-hosted-runtimes.md.
 func TestHostedRuntimesStartEarly(t *testing.T) {
 	t.Parallel()
-	const maxBytes = 2 << 20
-	cmd := exec.CommandContext(t.Context(), "covey", "host-runtime", "exec")
+	const maxBytes = 1900 << 10
+	// The covey on the PATH is this test binary, which also initializes the libraries of the tests.
+	bin := t.TempDir()
+	if err := testenv.Build(bin, "cmd/covey"); err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.CommandContext(t.Context(), filepath.Join(bin, "covey"), "host-runtime", "exec")
 	cmd.Env = append(os.Environ(), "GODEBUG=inittrace=1")
 	out, _ := cmd.CombinedOutput() // it fails without a node
 	if !strings.Contains(string(out), "a node starts it") {
