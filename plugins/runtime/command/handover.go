@@ -25,8 +25,7 @@ func (s *server) withHandOver(handler runtimesdk.Handler) runtimesdk.Handler {
 		if covey.FromContext(ctx).Attributes[asserted.HandOver] == "" {
 			return handler(ctx, payload, out)
 		}
-		s.stopping.Store(true)
-		s.process.askToStop()
+		s.askToStop()
 		return nil, engine.AwaitHandOver(ctx)
 	}
 }

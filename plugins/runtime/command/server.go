@@ -177,12 +177,19 @@ func (s *server) load(ctx context.Context, setup *runtimesdk.Setup) (runtimesdk.
 
 // stop returns once the server has exited.
 func (s *server) stop() {
-	s.stopping.Store(true)
+	s.askToStop()
+	<-s.dead
+}
+
+// askToStop signals the server, unless that has been done. A server takes a second signal as the order to give up its work.
+func (s *server) askToStop() {
+	if s.stopping.Swap(true) {
+		return
+	}
 	if engine, ok := s.engine.(stopWarner); ok {
 		fmt.Fprint(os.Stderr, engine.StopWarning())
 	}
 	s.process.askToStop()
-	<-s.dead
 }
 
 // start starts the server. If the sandbox has prepared a process 1 for the image, the server takes its place.
