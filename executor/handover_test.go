@@ -98,6 +98,68 @@ func TestRestartOfAnOwnerWaitsForTheHandover(t *testing.T) {
 	})
 }
 
+func withoutMinimum(s *Spec) { s.Min = 0 }
+
+// callEach calls the functions in turn, and leaves their instances idle.
+func (r *rig) callEach(t *testing.T, specs ...*Spec) {
+	t.Helper()
+	for _, spec := range specs {
+		if err := r.call(t.Context(), spec, "r"); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(20 * time.Second)
+	}
+}
+
+// roomFor makes a node with memory for so many instances, whose versions are live.
+func roomFor(instances int64) func(*Config, *fakeLauncher) {
+	return func(cfg *Config, _ *fakeLauncher) {
+		cfg.Memory = instances * testSpec().Memory
+		cfg.IsLive = func(Key) bool { return true }
+	}
+}
+
+// wantHandedOver checks that an instance has exited by itself, after it was asked to.
+func (f *fakeInstance) wantHandedOver(t *testing.T) {
+	t.Helper()
+	var drained bool
+	f.set(func() { drained = f.drained })
+	if !drained {
+		t.Error("the owner was not asked to hand its data over")
+	}
+}
+
+func TestEvictedOwnerHandsOver(t *testing.T) {
+	onFakes(t, roomFor(1), func(t *testing.T, r *rig) {
+		r.callEach(t, named("owner", ownsData, withoutMinimum), named("other"))
+		r.l.instances()[0].wantHandedOver(t)
+	})
+}
+
+func TestOwnerHandsOverIfItsReplacementNeedsItsMemory(t *testing.T) {
+	onFakes(t, roomFor(1), func(t *testing.T, r *rig) {
+		spec := testSpec(ownsData, withoutMinimum)
+		r.callEach(t, spec)
+		if replaced, err := r.Restart(t.Context(), spec.App, spec.Function); replaced != 1 || err != nil {
+			t.Fatalf("%d instances were replaced: %v", replaced, err)
+		}
+		r.l.instances()[0].wantHandedOver(t)
+	})
+}
+
+func TestOwnerIsEvictedLast(t *testing.T) {
+	onFakes(t, roomFor(2), func(t *testing.T, r *rig) {
+		owner, popular := named("owner", ownsData, withoutMinimum), named("popular")
+		r.l.initTime = time.Millisecond
+		r.callEach(t, owner)
+		r.l.initTime = time.Second
+		r.callEach(t, popular, popular, named("other"), owner)
+		if started := len(r.l.instances()); started != 3 {
+			t.Errorf("%d instances have started, so the owner had to start again", started)
+		}
+	})
+}
+
 func TestEventThatAHandoverCutsOffIsInterrupted(t *testing.T) {
 	var replaced atomic.Bool
 	onFakes(t, owners(time.Hour, &replaced), func(t *testing.T, r *rig) {

@@ -214,7 +214,7 @@ type eviction struct {
 	when  when
 }
 
-// Evictions that free memory for a waiting call skip the graceful shutdown.
+// Evictions that free memory for a waiting call skip the graceful shutdown, except that of an owner of data.
 var (
 	evictIdle    = eviction{"idle", "idle", afterCalls}
 	evictMemory  = eviction{"memory", "memory was needed for another function", killAfterCalls}
@@ -226,6 +226,9 @@ var (
 // evictLocked stops an instance after its calls, if it has any.
 func (p *pool) evictLocked(in *instance, ev eviction) {
 	p.m.evictions.WithLabelValues(ev.label).Inc()
+	if in.handover != nil { // after a kill, nobody could reach its data until its lease has expired
+		ev.when = afterCalls
+	}
 	in.stopLocked(stop{ev.when, ev.why, max(maxDrain, in.longestCall())})
 }
 

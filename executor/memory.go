@@ -329,9 +329,17 @@ func (in *instance) hasMemoryLocked() bool {
 
 func anyVersion(*Spec) bool { return true }
 
-// evictOne stops and returns the idle instance with the lowest priority among those whose eviction
-// helps, or nil. extra is true if the room is for a version that already has an instance.
+// evictOne stops and returns an idle instance whose eviction helps, or nil. extra is true if the room is for a version
+// that already has an instance. Owners of data come last: they take seconds to stop, and may be serving their siblings.
 func (e *Executor) evictOne(extra bool, why eviction, helps func(*Spec) bool) *instance {
+	if in := e.evictLowest(extra, why, func(s *Spec) bool { return !s.SingleVersion && helps(s) }); in != nil {
+		return in
+	}
+	return e.evictLowest(extra, why, func(s *Spec) bool { return s.SingleVersion && helps(s) })
+}
+
+// evictLowest is evictOne for the instance with the lowest priority.
+func (e *Executor) evictLowest(extra bool, why eviction, helps func(*Spec) bool) *instance {
 	for {
 		var victim *pool
 		lowest := math.Inf(1)
