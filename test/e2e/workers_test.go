@@ -147,8 +147,10 @@ func TestIntegrationWorkers(t *testing.T) {
 		{"quota", workerProject.quota},
 	} {
 		if !t.Run(step.name, func(t *testing.T) { step.run(workerProject{t, p.c, p.dir, p.tools}) }) {
+			// Errors that repeat would hide the cause, such as the end of an instance.
 			logs, _ := p.try("logs", "shop")
-			t.Fatal(logs[max(0, len(logs)-4000):])
+			cause := regexp.MustCompile(`(?m)^.* (platform|warn) .*\n`).FindAllString(logs, 50)
+			t.Fatalf("the first warnings:\n%s\nthe end of the log:\n%s", strings.Join(cause, ""), logs[max(0, len(logs)-4000):])
 		}
 	}
 }
