@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -287,14 +286,19 @@ func (p *pool) crashed(state sandbox.State) {
 // finish ends the process and records its exit status.
 func (in *instance) finish(how when, why string) {
 	grace := time.Duration(0)
+	remedy := "; raise stopTimeout if it was still working"
 	switch {
 	case why == "":
 		grace = disconnectGrace // it exited or disconnected on its own
 	case how == afterCalls:
 		in.plane.Drain()
 		grace = cmp.Or(in.spec.StopTimeout, drainGrace)
-	case slices.Contains([]string{evictMemory.why, evictScratch.why, evictShare.why}, why):
-		in.log.Platform("the instance was killed without its stopTimeout, and any background work is lost, because " + why)
+	case how == soonAfterCalls:
+		in.plane.Drain()
+		grace = in.restOfStopTimeout()
+		remedy = ", and " + why + remedy
+	case why == evictPressure.why:
+		in.log.Platform(killedForPressure)
 	}
 	if grace > 0 {
 		select {
@@ -303,9 +307,12 @@ func (in *instance) finish(how when, why string) {
 			if why == "" {
 				why = reasonDisconnected
 			} else {
-				in.log.Platform(fmt.Sprintf("warning: the instance was killed, because it had not exited after %v; raise stopTimeout if it was still working", grace))
+				in.log.Platform(fmt.Sprintf("warning: the instance was killed, because it had not exited after %v%s", grace, remedy))
 			}
 		case <-in.hurry:
+			if how == soonAfterCalls {
+				in.log.Platform(killedForPressure)
+			}
 		case <-in.p.e.ctx.Done():
 		}
 	}

@@ -207,31 +207,6 @@ func (p *pool) reapLocked(now time.Time) {
 	}
 }
 
-// eviction is a reason to stop a healthy instance.
-type eviction struct {
-	label string // metric label
-	why   string
-	when  when
-}
-
-// Evictions that free memory for a waiting call skip the graceful shutdown, except that of an owner of data.
-var (
-	evictIdle    = eviction{"idle", "idle", afterCalls}
-	evictMemory  = eviction{"memory", "memory was needed for another function", killAfterCalls}
-	evictScratch = eviction{"scratch", "its scratch space was needed for another function", killAfterCalls}
-	evictMachine = eviction{"machine", "other programs needed its memory", afterCalls}
-	evictShare   = eviction{"share", "memory was yielded to another function", killAfterCalls}
-)
-
-// evictLocked stops an instance after its calls, if it has any.
-func (p *pool) evictLocked(in *instance, ev eviction) {
-	p.m.evictions.WithLabelValues(ev.label).Inc()
-	if in.handover != nil { // after a kill, nobody could reach its data until its lease has expired
-		ev.when = afterCalls
-	}
-	in.stopLocked(stop{ev.when, ev.why, max(maxDrain, in.longestCall())})
-}
-
 // inUseFor is how long after a call a version's only instance is safe from versions that
 // are scaling out. Their long calls could otherwise take all the memory between two of its own.
 const inUseFor = 10 * time.Second

@@ -78,19 +78,6 @@ func TestInstanceThatDoesNotDrainIsKilled(t *testing.T) {
 	})
 }
 
-func TestEvictionWithoutAStopTimeoutIsLogged(t *testing.T) {
-	first, second := testSpec(), testSpec(func(s *Spec) { s.Function = "other" })
-	onFakes(t, func(cfg *Config, _ *fakeLauncher) { cfg.Memory = first.Memory }, func(t *testing.T, r *rig) {
-		for _, spec := range []*Spec{first, second} {
-			if err := r.call(t.Context(), spec, "r"); err != nil {
-				t.Fatal(err)
-			}
-			time.Sleep(time.Minute)
-		}
-		r.wantLogged(t, first, "any background work is lost")
-	})
-}
-
 func (r *rig) wantLogged(t *testing.T, spec *Spec, text string) {
 	t.Helper()
 	for line := range r.Logs(t.Context(), logs.Query{App: spec.App, Function: spec.Function}) {

@@ -61,6 +61,7 @@ type sampler struct {
 	waited    time.Duration // for a CPU, until the previous sample
 	weight    int           // the divisor of its CPU weight
 	told      int64         // the memory that the kernel was told to expect
+	room      evictor       // for its growth
 }
 
 // sample updates the instance's charge and CPU weight, and the version's cost. It returns the time until the next sample,
@@ -131,7 +132,7 @@ func (in *instance) sample(s *sampler) time.Duration {
 	s.observed = s.observed || observations > 0
 	s.interval = min(2*s.interval, longest)
 	needsRoom := !p.e.fits(func() bool { return in.recharge(usage.Peak) || idle })
-	if needsRoom && p.e.evictOne(true, evictMemory, anyVersion) != nil || grown {
+	if needsRoom && s.room.evict(p.e, true, evictMemory, anyVersion) != nil || grown {
 		s.interval = minSampleInterval
 	}
 	in.tellKernel(s)

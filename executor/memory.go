@@ -222,6 +222,7 @@ func (m *memoryBudget) evicted(priority float64) {
 // returns an ErrNoCapacity if nothing more can be evicted or another version is first in line,
 // unless the app may overdraw. Descriptors and process ids are freed in the same way.
 func (e *Executor) reserve(in *instance, extra bool) error {
+	var room evictor
 	for {
 		n := in.p.profile.expected.Load()
 		taken := false
@@ -234,18 +235,11 @@ func (e *Executor) reserve(in *instance, extra bool) error {
 				return taken || !next // otherwise it would evict
 			})
 		}
-		var victim *instance
-		if !taken && next && !in.prewarmed {
-			victim = e.evictOne(extra, evictMemory, anyVersion)
-		}
 		switch {
-		case victim != nil:
-			select {
-			case <-victim.dead:
-				continue
-			case <-in.ctx.Done():
-				return e.noMemory(n)
-			}
+		case !taken && next && !in.prewarmed && room.await(in.ctx, e, extra, evictMemory, anyVersion):
+			continue
+		case !taken && in.ctx.Err() != nil:
+			return e.noMemory(n)
 		case short != nil:
 			return e.lacks(short)
 		case taken:
@@ -267,6 +261,7 @@ func (e *Executor) chargeHelper(p process) {
 		return
 	}
 	var charged int64
+	var room evictor
 	defer func() { e.memory.adjustHelpers(-charged) }()
 	for {
 		var freed <-chan struct{}
@@ -277,9 +272,7 @@ func (e *Executor) chargeHelper(p process) {
 			charged = want
 			p.Expect(charged)
 		default:
-			if victim := e.evictOne(true, evictMemory, anyVersion); victim != nil {
-				freed = victim.dead
-			}
+			freed = room.evict(e, true, evictMemory, anyVersion)
 		}
 		select {
 		case <-p.Done():
@@ -325,39 +318,6 @@ func (in *instance) chargeLocked(n int64) bool {
 func (in *instance) hasMemoryLocked() bool {
 	want := in.p.profile.expected.Load()
 	return in.charged.Load() >= want || in.chargeLocked(want)
-}
-
-func anyVersion(*Spec) bool { return true }
-
-// evictOne stops and returns an idle instance whose eviction helps, or nil. extra is true if the room is for a version
-// that already has an instance. Owners of data come last: they take seconds to stop, and may be serving their siblings.
-func (e *Executor) evictOne(extra bool, why eviction, helps func(*Spec) bool) *instance {
-	if in := e.evictLowest(extra, why, func(s *Spec) bool { return !s.SingleVersion && helps(s) }); in != nil {
-		return in
-	}
-	return e.evictLowest(extra, why, func(s *Spec) bool { return s.SingleVersion && helps(s) })
-}
-
-// evictLowest is evictOne for the instance with the lowest priority.
-func (e *Executor) evictLowest(extra bool, why eviction, helps func(*Spec) bool) *instance {
-	for {
-		var victim *pool
-		lowest := math.Inf(1)
-		for _, p := range *e.pools.Load() {
-			if v, ok := p.idlePriority(extra); ok && v < lowest && helps(p.spec.Load()) {
-				victim = p
-				lowest = v
-			}
-		}
-		if victim == nil {
-			return nil
-		}
-		// Retry if a call has taken the instance in the meantime.
-		if in := victim.evict(why); in != nil {
-			e.memory.evicted(lowest)
-			return in
-		}
-	}
 }
 
 // A busy instance yields its memory only after running for both minLifetime and

@@ -92,14 +92,18 @@ func (e *Executor) relieve(limit int64) bool {
 			}
 		}
 	}
+	if len(suspects) == 0 {
+		return false
+	}
+	e.hurryEvicted()
 	// The sum leaves out instances that are already stopping, and what the kernel has yet to reclaim.
 	excess := total - limit/10*8
-	if excess <= 0 || len(suspects) == 0 {
+	if excess <= 0 {
 		return false
 	}
 	e.memory.press(time.Now().Add(pressureFor))
 	for excess > 0 {
-		idle := e.evictOne(true, evictMemory, anyVersion)
+		idle := e.evictOne(true, evictPressure, anyVersion)
 		if idle == nil {
 			break
 		}

@@ -17,6 +17,7 @@ var errNoScratch = plugins.WithMessage(plugins.ErrNotStarted, "no room for a scr
 // extra is true if its version already has an instance.
 func (in *instance) launchEvicting(ctx context.Context, extra bool) (*launched, error) {
 	e := in.p.e
+	var room evictor
 	for {
 		got, err := e.launch.launch(ctx, in)
 		short, ok := errors.AsType[*capacity.ScratchError](err)
@@ -26,19 +27,14 @@ func (in *instance) launchEvicting(ctx context.Context, extra bool) (*launched, 
 		if in.prewarmed {
 			return nil, fmt.Errorf("%w: %s", errNoScratch, short.Reason)
 		}
-		victim := e.evictOne(extra, evictScratch, func(other *Spec) bool {
+		coming := room.await(ctx, e, extra, evictScratch, func(other *Spec) bool {
 			competes := short.Competes == nil || short.Competes(other.App)
 			return competes && other.Scratch > 0
 		})
-		if victim == nil {
+		if !coming {
 			e.warnings.note("scratch "+in.spec.App, errdefs.WithRemedy(
 				fmt.Errorf("an instance of %v found no room for its scratch disk", in.p.key), short.Reason))
 			return nil, fmt.Errorf("%w: %s", errNoScratch, short.Reason)
-		}
-		select {
-		case <-victim.dead:
-		case <-ctx.Done():
-			return nil, context.Cause(ctx)
 		}
 	}
 }

@@ -215,6 +215,9 @@ func (in *instance) start() error {
 		if shortage := e.lacks(err); shortage != nil {
 			return shortage
 		}
+		if errors.Is(err, errNoScratch) { // also if the start timeout ended its wait for room
+			return err
+		}
 		return fmt.Errorf("launch: %w", cmp.Or(context.Cause(ctx), err))
 	}
 	in.tellKernel(new(sampler))
