@@ -21,9 +21,9 @@ type eviction struct {
 var (
 	evictIdle     = eviction{"idle", "idle", afterCalls}
 	evictMachine  = eviction{"machine", "other programs needed its memory", afterCalls}
-	evictMemory   = eviction{"memory", "memory was needed for another function", soonAfterCalls}
-	evictScratch  = eviction{"scratch", "its scratch space was needed for another function", soonAfterCalls}
-	evictShare    = eviction{"share", "memory was yielded to another function", soonAfterCalls}
+	evictMemory   = eviction{"memory", "memory was needed for another function", makeRoomAfterCalls}
+	evictScratch  = eviction{"scratch", "its scratch space was needed for another function", makeRoomAfterCalls}
+	evictShare    = eviction{"share", "memory was yielded to another function", makeRoomAfterCalls}
 	evictPressure = eviction{"memory", "the node was about to run out of memory", killAfterCalls}
 )
 
@@ -39,9 +39,8 @@ func (p *pool) evictLocked(in *instance, ev eviction) {
 	in.stopLocked(stop{ev.when, ev.why, max(maxDrain, in.longestCall())})
 }
 
-// exitPatience is how long an evictor waits for one instance before it evicts another. It covers
-// an instance that has been idle for its whole stop timeout.
-const exitPatience = 2 * drainGrace
+// exitPatience is how long an evictor waits for one instance before it evicts another.
+const exitPatience = 2 * time.Second
 
 // evictor makes room for one process. It evicts one instance at a time, but one that is slow
 // to exit does not hold it up. The zero value is ready for use by one goroutine.
@@ -97,7 +96,7 @@ func (e *Executor) hurryEvicted() {
 	for _, p := range *e.pools.Load() {
 		p.mu.Lock()
 		for in := range p.instances {
-			if in.stopping.when == soonAfterCalls && in.endingLocked() {
+			if in.stopping.when == makeRoomAfterCalls && in.endingLocked() {
 				wake.Up(in.hurry)
 			}
 		}

@@ -70,23 +70,19 @@ func TestInstanceThatYieldsItsMemoryIsAskedToStop(t *testing.T) {
 	})
 }
 
-// The clock is the test's own.
-func TestIdleTimeCountsTowardsTheStopTimeoutOfAnEviction(t *testing.T) {
-	for idle, want := range map[time.Duration]time.Duration{0: time.Minute, 45 * time.Second: 15 * time.Second, 5 * time.Minute: drainGrace} {
-		t.Run(idle.String(), func(t *testing.T) {
-			onFakes(t, withLingering(roomFor(1)), func(t *testing.T, r *rig) {
-				spec := named("stubborn", lingers)
-				r.mustCall(t, spec)
-				time.Sleep(idle)
-				began := time.Now()
-				r.mustCall(t, named("other", longWaits))
-				if took := time.Since(began); took != want {
-					t.Errorf("after %v without a call, it got %v to exit, want %v", idle, took, want)
-				}
-				r.wantLogged(t, spec, "and memory was needed for another function; raise stopTimeout")
-			})
-		})
-	}
+// A shutdown hook begins only with the stop, however long the instance has been idle. The clock is the test's own.
+func TestEvictedInstanceGetsItsWholeStopTimeout(t *testing.T) {
+	onFakes(t, withLingering(roomFor(1)), func(t *testing.T, r *rig) {
+		spec := named("stubborn", lingers)
+		r.mustCall(t, spec)
+		time.Sleep(2 * spec.StopTimeout)
+		began := time.Now()
+		r.mustCall(t, named("other", longWaits))
+		if took := time.Since(began); took != spec.StopTimeout {
+			t.Errorf("it got %v to exit, want %v", took, spec.StopTimeout)
+		}
+		r.wantLogged(t, spec, "raise stopTimeout")
+	})
 }
 
 func TestSlowExitDoesNotHoldUpAnotherFunction(t *testing.T) {

@@ -286,17 +286,12 @@ func (p *pool) crashed(state sandbox.State) {
 // finish ends the process and records its exit status.
 func (in *instance) finish(how when, why string) {
 	grace := time.Duration(0)
-	remedy := "; raise stopTimeout if it was still working"
 	switch {
 	case why == "":
 		grace = disconnectGrace // it exited or disconnected on its own
-	case how == afterCalls:
+	case how == afterCalls, how == makeRoomAfterCalls:
 		in.plane.Drain()
 		grace = cmp.Or(in.spec.StopTimeout, drainGrace)
-	case how == soonAfterCalls:
-		in.plane.Drain()
-		grace = in.restOfStopTimeout()
-		remedy = ", and " + why + remedy
 	case why == evictPressure.why:
 		in.log.Platform(killedForPressure)
 	}
@@ -307,10 +302,10 @@ func (in *instance) finish(how when, why string) {
 			if why == "" {
 				why = reasonDisconnected
 			} else {
-				in.log.Platform(fmt.Sprintf("warning: the instance was killed, because it had not exited after %v%s", grace, remedy))
+				in.log.Platform(fmt.Sprintf("warning: the instance was killed, because it had not exited after %v; raise stopTimeout if it was still working", grace))
 			}
 		case <-in.hurry:
-			if how == soonAfterCalls {
+			if how == makeRoomAfterCalls {
 				in.log.Platform(killedForPressure)
 			}
 		case <-in.p.e.ctx.Done():

@@ -235,8 +235,9 @@ func (e *Executor) reserve(in *instance, extra bool) error {
 				return taken || !next // otherwise it would evict
 			})
 		}
+		mayEvict := !taken && next && !in.prewarmed
 		switch {
-		case !taken && next && !in.prewarmed && room.await(in.ctx, e, extra, evictMemory, anyVersion):
+		case mayEvict && room.await(in.ctx, e, extra, evictMemory, anyVersion):
 			continue
 		case !taken && in.ctx.Err() != nil:
 			return e.noMemory(n)

@@ -1,7 +1,6 @@
 package executor
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -16,9 +15,8 @@ const (
 	notStopping when = iota
 	// afterCalls lets its calls finish, and then gives it Spec.StopTimeout to exit.
 	afterCalls
-	// soonAfterCalls is afterCalls for an instance whose room another one is waiting for. The time since its
-	// last call counts towards Spec.StopTimeout, because its background work has had that time already.
-	soonAfterCalls
+	// makeRoomAfterCalls is afterCalls for an instance whose room another one is waiting for. Memory pressure cuts its time short.
+	makeRoomAfterCalls
 	// killAfterCalls kills it once its calls have finished or expired.
 	killAfterCalls
 	// killNow kills it in spite of its calls.
@@ -128,14 +126,6 @@ func (s *slot) expire() (killed bool) {
 		in.stopLocked(stop{killAfterCalls, "a call kept running after its timeout or cancellation", in.longestCall()})
 	}
 	return in.endingLocked()
-}
-
-// restOfStopTimeout returns how long the instance may take to exit under soonAfterCalls. Its shutdown hooks get at least drainGrace.
-func (in *instance) restOfStopTimeout() time.Duration {
-	in.p.mu.Lock()
-	defer in.p.mu.Unlock()
-	timeout := cmp.Or(in.spec.StopTimeout, drainGrace)
-	return max(timeout-time.Since(in.lastUsed).Truncate(time.Second), min(timeout, drainGrace))
 }
 
 // longestCall returns the stop.within that lets every call finish that has a timeout.
