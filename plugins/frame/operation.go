@@ -15,7 +15,7 @@ const (
 	// or more is an error of a type such as "HTTP404", whose message is the start of the body.
 	OpInvoke = "invoke"
 	// OpSubmit is an asynchronous, durable OpInvoke. It accepts OptionKey, OptionDedup, OptionDelay,
-	// OptionGroup, OptionPriority and OptionReplace, and returns OptionID and OptionDuplicate.
+	// OptionGroup, OptionNoGroup, OptionPriority and OptionReplace, and returns OptionID and OptionDuplicate.
 	OpSubmit = "submit"
 	// OpSubmitAll submits up to 256 calls of the function Target at once. The body and the reply are the JSON
 	// of the HTTP API's submissions, and the body may be packed as there. The node chooses the request's key
@@ -25,7 +25,7 @@ const (
 	// It has no Target, and no effect in a call without a status.
 	OpProgress = "progress"
 	// OpStatus returns the status of the submitted call whose ID is Target, as the HTTP API's JSON. With
-	// OptionWait, it first waits for the call to end. This and the next six operations accept OptionApp.
+	// OptionWait, it first waits for the call to end. This and the next seven operations accept OptionApp.
 	OpStatus = "status"
 	// OpResult returns the response of such a call. It fails with [ErrorConflict] unless the call has succeeded.
 	OpResult = "result"
@@ -34,14 +34,15 @@ const (
 	// OpGroup returns the counts of the group Target, as the HTTP API's JSON. With OptionWait, it first
 	// waits until none of the group's calls waits or runs.
 	OpGroup = "group"
-	// OpListCalls, OpCancelCalls and OpRedriveCalls have no Target. Their body is a selector, and it and the
+	// OpListCalls, OpCancelCalls, OpRedriveCalls and OpDeleteCalls have no Target. Their body is a selector, and it and the
 	// reply are the HTTP API's JSON. OpListCalls accepts OptionAfter and OptionMax.
 	OpListCalls    = "list-calls"
 	OpCancelCalls  = "cancel-calls"
 	OpRedriveCalls = "redrive-calls"
+	OpDeleteCalls  = "delete-calls"
 	// OpSend publishes an event, with its attributes, to "queue/NAME", "topic/NAME",
 	// "bus/NAME" or "stream/NAME". It accepts OptionKey, OptionDedup and, for queues,
-	// OptionDelay, OptionGroup, OptionPriority and OptionReplace. It returns OptionID and OptionPosition.
+	// OptionDelay, OptionGroup, OptionNoGroup, OptionPriority and OptionReplace. It returns OptionID and OptionPosition.
 	OpSend = "send"
 	// OpGet reads "table/NAME/KEY" or "bucket/NAME/KEY". For objects it accepts
 	// OptionOffset and OptionLength. It returns the value as the body, along with
@@ -62,6 +63,9 @@ const (
 	// OpAbort discards the parts of OptionUpload.
 	OpAbort = "abort"
 )
+
+// AttributeGroup names the group of a call that has one. A version gets it only if what it submits inherits that group.
+const AttributeGroup = "covey-group"
 
 // PartSize is how many bytes of a large object the SDKs transfer per host call.
 const PartSize = 5 << 20
@@ -87,6 +91,8 @@ const (
 	OptionDelay = "covey-delay"
 	// OptionGroup says whose work a call or a message is. The groups of a queue take turns.
 	OptionGroup = "covey-group"
+	// OptionNoGroup, if "true", keeps a call or a message from inheriting the group of the running call.
+	OptionNoGroup = "covey-no-group"
 	// OptionPriority is "high", "normal" or "low".
 	OptionPriority = "covey-priority"
 	// OptionReplace, if "true", replaces the waiting call or message with the same OptionDedup.

@@ -20,7 +20,7 @@ type Selector struct {
 	Until time.Time `json:"until,omitzero"`
 }
 
-// Affected is the number of calls that a request has cancelled or redriven.
+// Affected is the number of calls that a request has cancelled, redriven or deleted.
 type Affected struct {
 	Affected int `json:"affected"`
 }

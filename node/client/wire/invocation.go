@@ -27,8 +27,14 @@ const (
 	InvocationCancelled = "cancelled"
 )
 
-// Invocation is the status of an asynchronous call. It is retained for a day after the
-// call finishes.
+// The reasons for which a waiting call is not due yet.
+const (
+	WaitDelayed  = "delayed"
+	WaitRetrying = "retrying"
+)
+
+// Invocation is the status of an asynchronous call. It is retained for the function's
+// result retention after the call finishes, by default a day.
 type Invocation struct {
 	ID       string `json:"id"`
 	App      string `json:"app"`
@@ -37,13 +43,17 @@ type Invocation struct {
 	Version  uint64 `json:"version,omitempty"`
 	Status   string `json:"status" enum:"waiting,running,succeeded,failed,cancelled"`
 	Attempts uint32 `json:"attempts"`
+	// WaitReason says why a waiting call is not due yet: its sender has delayed it, or its last attempt has failed.
+	WaitReason string `json:"wait_reason,omitempty" enum:"delayed,retrying"`
+	// Cancelling means that the call has been cancelled, and ends as "cancelled" once its handler has stopped.
+	Cancelling bool `json:"cancelling,omitempty"`
 	// Group, Priority and OrderKey are the call's options. The priority "normal" is omitted.
 	Group    string `json:"group,omitempty"`
 	Priority string `json:"priority,omitempty" enum:"high,low"`
 	OrderKey string `json:"order_key,omitempty"`
 	// Progress is the value that the handler has reported last, in this attempt or an earlier one. Lists omit it.
 	Progress json.RawMessage `json:"progress,omitempty"`
-	// ReplacedBy is the ID of the call that has taken this one's place, which is then cancelled.
+	// ReplacedBy is the ID of the call that has taken this one's place. A running call then gets no further attempt.
 	ReplacedBy string `json:"replaced_by,omitempty"`
 	// LostNodes is how often the call has lost its node and begun again elsewhere. That uses up no attempt.
 	LostNodes uint32 `json:"lost_nodes,omitempty"`

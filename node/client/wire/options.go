@@ -28,13 +28,17 @@ const (
 type CallOptions struct {
 	// Group says whose work the call is, such as a customer's, in up to 256 bytes. The groups of a queue take turns.
 	Group string `json:"group,omitempty"`
+	// NoGroup keeps a call that a function submits from inheriting the group of that function's call.
+	NoGroup bool `json:"no_group,omitempty"`
 	// Priority is "normal" by default.
 	Priority string `json:"priority,omitempty" enum:"high,normal,low"`
 	// OrderKey makes the function's calls with the same key run one at a time, in the order of their submission.
 	OrderKey string `json:"order_key,omitempty"`
-	// Dedup is the idempotency key. For ten minutes, a later call of the function with the same one is dropped.
+	// Dedup is the idempotency key. For ten minutes, a later call of the function with the same one is dropped,
+	// unless this one has been cancelled.
 	Dedup string `json:"dedup,omitempty"`
-	// Replace makes the call take the place of the waiting one with its Dedup. If none waits, the call is added.
+	// Replace makes the call take the place of the earlier one with its Dedup. If that is running, it gets no further
+	// attempt, and this call begins when it has ended.
 	Replace bool `json:"replace,omitempty"`
 	// DelayMS postpones the call, by up to 366 days, or seven if it names a version by number.
 	DelayMS int64 `json:"delay_ms,omitempty"`
@@ -46,6 +50,9 @@ func (o *CallOptions) Validate() error {
 		if err := CheckGroup(o.Group); err != nil {
 			return err
 		}
+	}
+	if o.NoGroup && o.Group != "" {
+		return errors.New("a call cannot have both a group and no_group")
 	}
 	switch o.Priority {
 	case "", PriorityHigh, PriorityNormal, PriorityLow:
