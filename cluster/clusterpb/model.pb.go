@@ -841,6 +841,8 @@ type VersionConfig struct {
 	Permissions *Permissions `protobuf:"bytes,130,opt,name=permissions,proto3" json:"permissions,omitempty"`
 	// The version runs only asynchronously, for up to a day, on the node that leased the call.
 	Job bool `protobuf:"varint,180,opt,name=job,proto3" json:"job,omitempty"`
+	// How long the results of asynchronous calls and jobs are kept; 0 means the default.
+	ResultRetentionMs uint64 `protobuf:"varint,900,opt,name=result_retention_ms,json=resultRetentionMs,proto3" json:"result_retention_ms,omitempty"`
 	// Each call starts a durable execution, which may last for the timeout and is then kept for the retention.
 	Durable            bool   `protobuf:"varint,340,opt,name=durable,proto3" json:"durable,omitempty"`
 	DurableTimeoutMs   uint64 `protobuf:"varint,341,opt,name=durable_timeout_ms,json=durableTimeoutMs,proto3" json:"durable_timeout_ms,omitempty"`
@@ -1183,6 +1185,13 @@ func (x *VersionConfig) GetJob() bool {
 		return x.Job
 	}
 	return false
+}
+
+func (x *VersionConfig) GetResultRetentionMs() uint64 {
+	if x != nil {
+		return x.ResultRetentionMs
+	}
+	return 0
 }
 
 func (x *VersionConfig) GetDurable() bool {
@@ -3474,7 +3483,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x04Blob\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12#\n" +
-	"\runpacked_size\x18\x03 \x01(\x04R\funpackedSize\"\x9a\x12\n" +
+	"\runpacked_size\x18\x03 \x01(\x04R\funpackedSize\"\xcb\x12\n" +
 	"\rVersionConfig\x12\x18\n" +
 	"\aruntime\x18\x01 \x01(\tR\aruntime\x12\x12\n" +
 	"\x04base\x18\x16 \x01(\tR\x04base\x12\x18\n" +
@@ -3522,7 +3531,8 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\anetwork\x18< \x03(\tR\anetwork\x12-\n" +
 	"\x12network_restricted\x18> \x01(\bR\x11networkRestricted\x12@\n" +
 	"\vpermissions\x18\x82\x01 \x01(\v2\x1d.covey.cluster.v1.PermissionsR\vpermissions\x12\x11\n" +
-	"\x03job\x18\xb4\x01 \x01(\bR\x03job\x12\x19\n" +
+	"\x03job\x18\xb4\x01 \x01(\bR\x03job\x12/\n" +
+	"\x13result_retention_ms\x18\x84\a \x01(\x04R\x11resultRetentionMs\x12\x19\n" +
 	"\adurable\x18\xd4\x02 \x01(\bR\adurable\x12-\n" +
 	"\x12durable_timeout_ms\x18\xd5\x02 \x01(\x04R\x10durableTimeoutMs\x121\n" +
 	"\x14durable_retention_ms\x18\xd6\x02 \x01(\x04R\x12durableRetentionMs\x12'\n" +
