@@ -880,6 +880,8 @@ type VersionConfig struct {
 	Pipefail bool `protobuf:"varint,527,opt,name=pipefail,proto3" json:"pipefail,omitempty"`
 	// A result that JSON would silently empty, such as a JavaScript Map, fails its call. A deploy sets it.
 	StrictResults bool `protobuf:"varint,528,opt,name=strict_results,json=strictResults,proto3" json:"strict_results,omitempty"`
+	// What a call submits within its app inherits the call's group. A deploy sets it.
+	InheritsGroup bool `protobuf:"varint,529,opt,name=inherits_group,json=inheritsGroup,proto3" json:"inherits_group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1323,6 +1325,13 @@ func (x *VersionConfig) GetPipefail() bool {
 func (x *VersionConfig) GetStrictResults() bool {
 	if x != nil {
 		return x.StrictResults
+	}
+	return false
+}
+
+func (x *VersionConfig) GetInheritsGroup() bool {
+	if x != nil {
+		return x.InheritsGroup
 	}
 	return false
 }
@@ -3483,7 +3492,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x04Blob\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12#\n" +
-	"\runpacked_size\x18\x03 \x01(\x04R\funpackedSize\"\xcb\x12\n" +
+	"\runpacked_size\x18\x03 \x01(\x04R\funpackedSize\"\xf3\x12\n" +
 	"\rVersionConfig\x12\x18\n" +
 	"\aruntime\x18\x01 \x01(\tR\aruntime\x12\x12\n" +
 	"\x04base\x18\x16 \x01(\tR\x04base\x12\x18\n" +
@@ -3553,7 +3562,8 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x11memory_is_default\x18\x8d\x04 \x01(\bR\x0fmemoryIsDefault\x12-\n" +
 	"\x12timeout_is_default\x18\x8e\x04 \x01(\bR\x10timeoutIsDefault\x12\x1b\n" +
 	"\bpipefail\x18\x8f\x04 \x01(\bR\bpipefail\x12&\n" +
-	"\x0estrict_results\x18\x90\x04 \x01(\bR\rstrictResults\x1a9\n" +
+	"\x0estrict_results\x18\x90\x04 \x01(\bR\rstrictResults\x12&\n" +
+	"\x0einherits_group\x18\x91\x04 \x01(\bR\rinheritsGroup\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +

@@ -306,7 +306,7 @@ func (x Hold_Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Hold_Reason.Descriptor instead.
 func (Hold_Reason) EnumDescriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{37, 0}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{38, 0}
 }
 
 // Message is one event.
@@ -732,8 +732,11 @@ type Append struct {
 	Replace *Replace `protobuf:"bytes,7,opt,name=replace,proto3" json:"replace,omitempty"`
 	// If set, the message is the successor of the live message with this ID. A message has one successor,
 	// and the transaction is refused with a failed condition for a second.
-	ParentQueue   string `protobuf:"bytes,20,opt,name=parent_queue,json=parentQueue,proto3" json:"parent_queue,omitempty"`
-	ParentId      string `protobuf:"bytes,21,opt,name=parent_id,json=parentId,proto3" json:"parent_id,omitempty"`
+	ParentQueue string `protobuf:"bytes,20,opt,name=parent_queue,json=parentQueue,proto3" json:"parent_queue,omitempty"`
+	ParentId    string `protobuf:"bytes,21,opt,name=parent_id,json=parentId,proto3" json:"parent_id,omitempty"`
+	// The message is listed under its group and takes its turns, but is left out of its counts. It stands
+	// for a message that has been counted as failed. Queues only.
+	Uncounted     bool `protobuf:"varint,22,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -845,6 +848,13 @@ func (x *Append) GetParentId() string {
 	return ""
 }
 
+func (x *Append) GetUncounted() bool {
+	if x != nil {
+		return x.Uncounted
+	}
+	return false
+}
+
 // Replace says how an append removes the messages that it replaces.
 type Replace struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -853,7 +863,9 @@ type Replace struct {
 	// The leased messages, which are kept. The leader fills this in.
 	Except []uint64 `protobuf:"varint,2,rep,packed,name=except,proto3" json:"except,omitempty"`
 	// A message that has the dedup key, but was appended without Replace. The leader fills this in.
-	Original      uint64 `protobuf:"varint,3,opt,name=original,proto3" json:"original,omitempty"`
+	Original uint64 `protobuf:"varint,3,opt,name=original,proto3" json:"original,omitempty"`
+	// The messages that are kept get a Mark, and the dead letters with the key are removed.
+	Supersede     bool `protobuf:"varint,4,opt,name=supersede,proto3" json:"supersede,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -909,6 +921,77 @@ func (x *Replace) GetOriginal() uint64 {
 	return 0
 }
 
+func (x *Replace) GetSupersede() bool {
+	if x != nil {
+		return x.Supersede
+	}
+	return false
+}
+
+// Mark says that a message was cancelled or replaced while it may have been leased. It is never leased again, and
+// its next settlement ends it as cancelled. Only one that was merely replaced may still succeed.
+type Mark struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Cancelled bool                   `protobuf:"varint,1,opt,name=cancelled,proto3" json:"cancelled,omitempty"`
+	// The ID of the message that has replaced it.
+	ReplacedBy string `protobuf:"bytes,2,opt,name=replaced_by,json=replacedBy,proto3" json:"replaced_by,omitempty"`
+	// See Purge.result.
+	Result        *Put `protobuf:"bytes,3,opt,name=result,proto3" json:"result,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Mark) Reset() {
+	*x = Mark{}
+	mi := &file_events_eventspb_model_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Mark) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Mark) ProtoMessage() {}
+
+func (x *Mark) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_model_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Mark.ProtoReflect.Descriptor instead.
+func (*Mark) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Mark) GetCancelled() bool {
+	if x != nil {
+		return x.Cancelled
+	}
+	return false
+}
+
+func (x *Mark) GetReplacedBy() string {
+	if x != nil {
+		return x.ReplacedBy
+	}
+	return ""
+}
+
+func (x *Mark) GetResult() *Put {
+	if x != nil {
+		return x.Result
+	}
+	return nil
+}
+
 // Receipt identifies a stored message.
 type Receipt struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -923,7 +1006,7 @@ type Receipt struct {
 
 func (x *Receipt) Reset() {
 	*x = Receipt{}
-	mi := &file_events_eventspb_model_proto_msgTypes[6]
+	mi := &file_events_eventspb_model_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -935,7 +1018,7 @@ func (x *Receipt) String() string {
 func (*Receipt) ProtoMessage() {}
 
 func (x *Receipt) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[6]
+	mi := &file_events_eventspb_model_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -948,7 +1031,7 @@ func (x *Receipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Receipt.ProtoReflect.Descriptor instead.
 func (*Receipt) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{6}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Receipt) GetSeq() uint64 {
@@ -993,7 +1076,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_events_eventspb_model_proto_msgTypes[7]
+	mi := &file_events_eventspb_model_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1005,7 +1088,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[7]
+	mi := &file_events_eventspb_model_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1018,7 +1101,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{7}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Lease) GetQueue() string {
@@ -1071,7 +1154,7 @@ func (x *Lease) GetFence() uint64 {
 }
 
 // Settle completes a lease. If the lease is no longer valid, the whole transaction is
-// refused.
+// refused. So is one that writes an outcome which the message's Mark rules out.
 type Settle struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Lease   *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
@@ -1091,7 +1174,7 @@ type Settle struct {
 	Crashed bool `protobuf:"varint,8,opt,name=crashed,proto3" json:"crashed,omitempty"`
 	// How many calls the message's batch has made, minus the one that its lease took from the function's rate.
 	ExtraCalls int32 `protobuf:"zigzag32,10,opt,name=extra_calls,json=extraCalls,proto3" json:"extra_calls,omitempty"`
-	// How a message that is done counts in its group. Set it only for a message with a group.
+	// How a message that is done has ended.
 	Ending Ending `protobuf:"varint,11,opt,name=ending,proto3,enum=covey.events.v1.Ending" json:"ending,omitempty"`
 	// If set, the message's next deliveries add to this Delivery.waited_ms.
 	WaitedMs      int64 `protobuf:"varint,12,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`
@@ -1101,7 +1184,7 @@ type Settle struct {
 
 func (x *Settle) Reset() {
 	*x = Settle{}
-	mi := &file_events_eventspb_model_proto_msgTypes[8]
+	mi := &file_events_eventspb_model_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1113,7 +1196,7 @@ func (x *Settle) String() string {
 func (*Settle) ProtoMessage() {}
 
 func (x *Settle) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[8]
+	mi := &file_events_eventspb_model_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1126,7 +1209,7 @@ func (x *Settle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settle.ProtoReflect.Descriptor instead.
 func (*Settle) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{8}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Settle) GetLease() *Lease {
@@ -1243,7 +1326,7 @@ type Delivery struct {
 
 func (x *Delivery) Reset() {
 	*x = Delivery{}
-	mi := &file_events_eventspb_model_proto_msgTypes[9]
+	mi := &file_events_eventspb_model_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1255,7 +1338,7 @@ func (x *Delivery) String() string {
 func (*Delivery) ProtoMessage() {}
 
 func (x *Delivery) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[9]
+	mi := &file_events_eventspb_model_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1268,7 +1351,7 @@ func (x *Delivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delivery.ProtoReflect.Descriptor instead.
 func (*Delivery) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{9}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Delivery) GetLease() *Lease {
@@ -1354,14 +1437,16 @@ type Batch struct {
 	Queue      string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
 	Deliveries []*Delivery            `protobuf:"bytes,2,rep,name=deliveries,proto3" json:"deliveries,omitempty"`
 	// Instead of deliveries: another node has room for what this one offers, so it should release that.
-	Wanted        bool `protobuf:"varint,3,opt,name=wanted,proto3" json:"wanted,omitempty"`
+	Wanted bool `protobuf:"varint,3,opt,name=wanted,proto3" json:"wanted,omitempty"`
+	// The number of the version that the messages call, or 0; see LeaseRequest.by_version.
+	Version       uint64 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_events_eventspb_model_proto_msgTypes[10]
+	mi := &file_events_eventspb_model_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1373,7 +1458,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[10]
+	mi := &file_events_eventspb_model_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1386,7 +1471,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{10}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Batch) GetQueue() string {
@@ -1410,6 +1495,13 @@ func (x *Batch) GetWanted() bool {
 	return false
 }
 
+func (x *Batch) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
 // Record is a message in a stream.
 type Record struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1421,7 +1513,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_events_eventspb_model_proto_msgTypes[11]
+	mi := &file_events_eventspb_model_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1433,7 +1525,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[11]
+	mi := &file_events_eventspb_model_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1446,7 +1538,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{11}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Record) GetPosition() uint64 {
@@ -1487,7 +1579,7 @@ type Item struct {
 
 func (x *Item) Reset() {
 	*x = Item{}
-	mi := &file_events_eventspb_model_proto_msgTypes[12]
+	mi := &file_events_eventspb_model_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1499,7 +1591,7 @@ func (x *Item) String() string {
 func (*Item) ProtoMessage() {}
 
 func (x *Item) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[12]
+	mi := &file_events_eventspb_model_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1512,7 +1604,7 @@ func (x *Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Item.ProtoReflect.Descriptor instead.
 func (*Item) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{12}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Item) GetKey() string {
@@ -1595,7 +1687,7 @@ type Removed struct {
 
 func (x *Removed) Reset() {
 	*x = Removed{}
-	mi := &file_events_eventspb_model_proto_msgTypes[13]
+	mi := &file_events_eventspb_model_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1607,7 +1699,7 @@ func (x *Removed) String() string {
 func (*Removed) ProtoMessage() {}
 
 func (x *Removed) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[13]
+	mi := &file_events_eventspb_model_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1620,7 +1712,7 @@ func (x *Removed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Removed.ProtoReflect.Descriptor instead.
 func (*Removed) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{13}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Removed) GetTimeUnixMs() int64 {
@@ -1685,7 +1777,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_events_eventspb_model_proto_msgTypes[14]
+	mi := &file_events_eventspb_model_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1697,7 +1789,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[14]
+	mi := &file_events_eventspb_model_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1710,7 +1802,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{14}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Condition) GetKeyspace() string {
@@ -1855,7 +1947,7 @@ type Put struct {
 
 func (x *Put) Reset() {
 	*x = Put{}
-	mi := &file_events_eventspb_model_proto_msgTypes[15]
+	mi := &file_events_eventspb_model_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1867,7 +1959,7 @@ func (x *Put) String() string {
 func (*Put) ProtoMessage() {}
 
 func (x *Put) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[15]
+	mi := &file_events_eventspb_model_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1880,7 +1972,7 @@ func (x *Put) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Put.ProtoReflect.Descriptor instead.
 func (*Put) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{15}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Put) GetKeyspace() string {
@@ -1993,7 +2085,7 @@ type Timer struct {
 
 func (x *Timer) Reset() {
 	*x = Timer{}
-	mi := &file_events_eventspb_model_proto_msgTypes[16]
+	mi := &file_events_eventspb_model_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2005,7 +2097,7 @@ func (x *Timer) String() string {
 func (*Timer) ProtoMessage() {}
 
 func (x *Timer) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[16]
+	mi := &file_events_eventspb_model_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2018,7 +2110,7 @@ func (x *Timer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timer.ProtoReflect.Descriptor instead.
 func (*Timer) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{16}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Timer) GetUnixMs() int64 {
@@ -2047,7 +2139,7 @@ type Delete struct {
 
 func (x *Delete) Reset() {
 	*x = Delete{}
-	mi := &file_events_eventspb_model_proto_msgTypes[17]
+	mi := &file_events_eventspb_model_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2059,7 +2151,7 @@ func (x *Delete) String() string {
 func (*Delete) ProtoMessage() {}
 
 func (x *Delete) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[17]
+	mi := &file_events_eventspb_model_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2072,7 +2164,7 @@ func (x *Delete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delete.ProtoReflect.Descriptor instead.
 func (*Delete) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{17}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Delete) GetKeyspace() string {
@@ -2111,7 +2203,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_events_eventspb_model_proto_msgTypes[18]
+	mi := &file_events_eventspb_model_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2123,7 +2215,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[18]
+	mi := &file_events_eventspb_model_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2136,7 +2228,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{18}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Change) GetKeyspace() string {
@@ -2194,7 +2286,7 @@ type Subscribe struct {
 
 func (x *Subscribe) Reset() {
 	*x = Subscribe{}
-	mi := &file_events_eventspb_model_proto_msgTypes[19]
+	mi := &file_events_eventspb_model_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2206,7 +2298,7 @@ func (x *Subscribe) String() string {
 func (*Subscribe) ProtoMessage() {}
 
 func (x *Subscribe) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[19]
+	mi := &file_events_eventspb_model_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2219,7 +2311,7 @@ func (x *Subscribe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subscribe.ProtoReflect.Descriptor instead.
 func (*Subscribe) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{19}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Subscribe) GetStream() string {
@@ -2313,7 +2405,7 @@ type Unsubscribe struct {
 
 func (x *Unsubscribe) Reset() {
 	*x = Unsubscribe{}
-	mi := &file_events_eventspb_model_proto_msgTypes[20]
+	mi := &file_events_eventspb_model_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2325,7 +2417,7 @@ func (x *Unsubscribe) String() string {
 func (*Unsubscribe) ProtoMessage() {}
 
 func (x *Unsubscribe) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[20]
+	mi := &file_events_eventspb_model_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2338,7 +2430,7 @@ func (x *Unsubscribe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unsubscribe.ProtoReflect.Descriptor instead.
 func (*Unsubscribe) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{20}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Unsubscribe) GetStream() string {
@@ -2367,14 +2459,16 @@ type Purge struct {
 	Except []uint64 `protobuf:"varint,4,rep,packed,name=except,proto3" json:"except,omitempty"`
 	// If set, it is written for each message in seqs that is removed, under the message's ID followed by
 	// this Put's key. The item is listed under the message's group, and has Item.removed.
-	Result        *Put `protobuf:"bytes,5,opt,name=result,proto3" json:"result,omitempty"`
+	Result *Put `protobuf:"bytes,5,opt,name=result,proto3" json:"result,omitempty"`
+	// Frees the dedup keys of the messages in seqs. Those that are also in except get a Mark, and count as moved.
+	Cancel        bool `protobuf:"varint,6,opt,name=cancel,proto3" json:"cancel,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_events_eventspb_model_proto_msgTypes[21]
+	mi := &file_events_eventspb_model_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2386,7 +2480,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[21]
+	mi := &file_events_eventspb_model_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2399,7 +2493,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{21}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Purge) GetQueue() string {
@@ -2437,6 +2531,13 @@ func (x *Purge) GetResult() *Put {
 	return nil
 }
 
+func (x *Purge) GetCancel() bool {
+	if x != nil {
+		return x.Cancel
+	}
+	return false
+}
+
 // Redrive moves dead letters to the end of their queue, resets them to attempt 1 and
 // resets their age. It moves at most the oldest 10,000, so repeat it until
 // nothing moves.
@@ -2455,7 +2556,7 @@ type Redrive struct {
 
 func (x *Redrive) Reset() {
 	*x = Redrive{}
-	mi := &file_events_eventspb_model_proto_msgTypes[22]
+	mi := &file_events_eventspb_model_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2467,7 +2568,7 @@ func (x *Redrive) String() string {
 func (*Redrive) ProtoMessage() {}
 
 func (x *Redrive) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[22]
+	mi := &file_events_eventspb_model_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2480,7 +2581,7 @@ func (x *Redrive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redrive.ProtoReflect.Descriptor instead.
 func (*Redrive) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{22}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Redrive) GetQueue() string {
@@ -2525,7 +2626,7 @@ type Span struct {
 
 func (x *Span) Reset() {
 	*x = Span{}
-	mi := &file_events_eventspb_model_proto_msgTypes[23]
+	mi := &file_events_eventspb_model_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2537,7 +2638,7 @@ func (x *Span) String() string {
 func (*Span) ProtoMessage() {}
 
 func (x *Span) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[23]
+	mi := &file_events_eventspb_model_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2550,7 +2651,7 @@ func (x *Span) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Span.ProtoReflect.Descriptor instead.
 func (*Span) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{23}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Span) GetAfter() uint64 {
@@ -2591,7 +2692,7 @@ type Feed struct {
 
 func (x *Feed) Reset() {
 	*x = Feed{}
-	mi := &file_events_eventspb_model_proto_msgTypes[24]
+	mi := &file_events_eventspb_model_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2603,7 +2704,7 @@ func (x *Feed) String() string {
 func (*Feed) ProtoMessage() {}
 
 func (x *Feed) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[24]
+	mi := &file_events_eventspb_model_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2616,7 +2717,7 @@ func (x *Feed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Feed.ProtoReflect.Descriptor instead.
 func (*Feed) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{24}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Feed) GetStream() string {
@@ -2666,7 +2767,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_events_eventspb_model_proto_msgTypes[25]
+	mi := &file_events_eventspb_model_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2678,7 +2779,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[25]
+	mi := &file_events_eventspb_model_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2691,7 +2792,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{25}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Trim) GetStream() string {
@@ -2720,7 +2821,7 @@ type Drop struct {
 
 func (x *Drop) Reset() {
 	*x = Drop{}
-	mi := &file_events_eventspb_model_proto_msgTypes[26]
+	mi := &file_events_eventspb_model_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2732,7 +2833,7 @@ func (x *Drop) String() string {
 func (*Drop) ProtoMessage() {}
 
 func (x *Drop) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[26]
+	mi := &file_events_eventspb_model_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2745,7 +2846,7 @@ func (x *Drop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drop.ProtoReflect.Descriptor instead.
 func (*Drop) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{26}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Drop) GetQueue() string {
@@ -2780,7 +2881,7 @@ type Forget struct {
 
 func (x *Forget) Reset() {
 	*x = Forget{}
-	mi := &file_events_eventspb_model_proto_msgTypes[27]
+	mi := &file_events_eventspb_model_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2792,7 +2893,7 @@ func (x *Forget) String() string {
 func (*Forget) ProtoMessage() {}
 
 func (x *Forget) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[27]
+	mi := &file_events_eventspb_model_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2805,7 +2906,7 @@ func (x *Forget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Forget.ProtoReflect.Descriptor instead.
 func (*Forget) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{27}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Forget) GetStream() string {
@@ -2842,7 +2943,7 @@ type Referrer struct {
 
 func (x *Referrer) Reset() {
 	*x = Referrer{}
-	mi := &file_events_eventspb_model_proto_msgTypes[28]
+	mi := &file_events_eventspb_model_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2854,7 +2955,7 @@ func (x *Referrer) String() string {
 func (*Referrer) ProtoMessage() {}
 
 func (x *Referrer) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[28]
+	mi := &file_events_eventspb_model_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2867,7 +2968,7 @@ func (x *Referrer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Referrer.ProtoReflect.Descriptor instead.
 func (*Referrer) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{28}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Referrer) GetBlob() string {
@@ -2961,7 +3062,7 @@ type Txn struct {
 
 func (x *Txn) Reset() {
 	*x = Txn{}
-	mi := &file_events_eventspb_model_proto_msgTypes[29]
+	mi := &file_events_eventspb_model_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2973,7 +3074,7 @@ func (x *Txn) String() string {
 func (*Txn) ProtoMessage() {}
 
 func (x *Txn) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[29]
+	mi := &file_events_eventspb_model_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2986,7 +3087,7 @@ func (x *Txn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Txn.ProtoReflect.Descriptor instead.
 func (*Txn) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{29}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Txn) GetConditions() []*Condition {
@@ -3154,7 +3255,7 @@ type Bounds struct {
 
 func (x *Bounds) Reset() {
 	*x = Bounds{}
-	mi := &file_events_eventspb_model_proto_msgTypes[30]
+	mi := &file_events_eventspb_model_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3166,7 +3267,7 @@ func (x *Bounds) String() string {
 func (*Bounds) ProtoMessage() {}
 
 func (x *Bounds) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[30]
+	mi := &file_events_eventspb_model_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3179,7 +3280,7 @@ func (x *Bounds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bounds.ProtoReflect.Descriptor instead.
 func (*Bounds) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{30}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Bounds) GetDedupMs() int64 {
@@ -3227,17 +3328,19 @@ type Outcome struct {
 	Unblocked []*Unblocked `protobuf:"bytes,6,rep,name=unblocked,proto3" json:"unblocked,omitempty"`
 	// The lines to which live messages were added. Only the leader reads this.
 	Arrivals []*Arrival `protobuf:"bytes,7,rep,name=arrivals,proto3" json:"arrivals,omitempty"`
-	// The messages that appends have replaced. Only the leader reads this.
+	// The messages that appends have removed. Only the leader reads this.
 	Replaced []*Replaced `protobuf:"bytes,8,rep,name=replaced,proto3" json:"replaced,omitempty"`
 	// The IDs of the groups whose last live message has left. Only the leader reads this.
-	Drained       []uint64 `protobuf:"varint,9,rep,packed,name=drained,proto3" json:"drained,omitempty"`
+	Drained []uint64 `protobuf:"varint,9,rep,packed,name=drained,proto3" json:"drained,omitempty"`
+	// The messages that have got a Mark. Only the leader reads this.
+	Marked        []*Replaced `protobuf:"bytes,10,rep,name=marked,proto3" json:"marked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_events_eventspb_model_proto_msgTypes[31]
+	mi := &file_events_eventspb_model_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3249,7 +3352,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[31]
+	mi := &file_events_eventspb_model_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3262,7 +3365,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{31}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Outcome) GetReceipts() []*Receipt {
@@ -3328,6 +3431,13 @@ func (x *Outcome) GetDrained() []uint64 {
 	return nil
 }
 
+func (x *Outcome) GetMarked() []*Replaced {
+	if x != nil {
+		return x.Marked
+	}
+	return nil
+}
+
 // Arrival names the first message that a transaction has added to a line. A line holds the messages of
 // one queue that have the same group and priority.
 type Arrival struct {
@@ -3342,7 +3452,7 @@ type Arrival struct {
 
 func (x *Arrival) Reset() {
 	*x = Arrival{}
-	mi := &file_events_eventspb_model_proto_msgTypes[32]
+	mi := &file_events_eventspb_model_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3354,7 +3464,7 @@ func (x *Arrival) String() string {
 func (*Arrival) ProtoMessage() {}
 
 func (x *Arrival) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[32]
+	mi := &file_events_eventspb_model_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3367,7 +3477,7 @@ func (x *Arrival) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Arrival.ProtoReflect.Descriptor instead.
 func (*Arrival) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{32}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Arrival) GetQueue() string {
@@ -3398,7 +3508,7 @@ func (x *Arrival) GetSeq() uint64 {
 	return 0
 }
 
-// Replaced names a message that an append has removed.
+// Replaced names a message that a transaction has removed or marked.
 type Replaced struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Queue         string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
@@ -3410,7 +3520,7 @@ type Replaced struct {
 
 func (x *Replaced) Reset() {
 	*x = Replaced{}
-	mi := &file_events_eventspb_model_proto_msgTypes[33]
+	mi := &file_events_eventspb_model_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3422,7 +3532,7 @@ func (x *Replaced) String() string {
 func (*Replaced) ProtoMessage() {}
 
 func (x *Replaced) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[33]
+	mi := &file_events_eventspb_model_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3435,7 +3545,7 @@ func (x *Replaced) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replaced.ProtoReflect.Descriptor instead.
 func (*Replaced) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{33}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Replaced) GetQueue() string {
@@ -3476,7 +3586,7 @@ type GroupInfo struct {
 
 func (x *GroupInfo) Reset() {
 	*x = GroupInfo{}
-	mi := &file_events_eventspb_model_proto_msgTypes[34]
+	mi := &file_events_eventspb_model_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3488,7 +3598,7 @@ func (x *GroupInfo) String() string {
 func (*GroupInfo) ProtoMessage() {}
 
 func (x *GroupInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[34]
+	mi := &file_events_eventspb_model_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3501,7 +3611,7 @@ func (x *GroupInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupInfo.ProtoReflect.Descriptor instead.
 func (*GroupInfo) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{34}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *GroupInfo) GetWaiting() uint64 {
@@ -3557,7 +3667,7 @@ type Unblocked struct {
 
 func (x *Unblocked) Reset() {
 	*x = Unblocked{}
-	mi := &file_events_eventspb_model_proto_msgTypes[35]
+	mi := &file_events_eventspb_model_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3569,7 +3679,7 @@ func (x *Unblocked) String() string {
 func (*Unblocked) ProtoMessage() {}
 
 func (x *Unblocked) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[35]
+	mi := &file_events_eventspb_model_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3582,7 +3692,7 @@ func (x *Unblocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unblocked.ProtoReflect.Descriptor instead.
 func (*Unblocked) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{35}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Unblocked) GetQueue() string {
@@ -3625,7 +3735,7 @@ type QueueInfo struct {
 
 func (x *QueueInfo) Reset() {
 	*x = QueueInfo{}
-	mi := &file_events_eventspb_model_proto_msgTypes[36]
+	mi := &file_events_eventspb_model_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3637,7 +3747,7 @@ func (x *QueueInfo) String() string {
 func (*QueueInfo) ProtoMessage() {}
 
 func (x *QueueInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[36]
+	mi := &file_events_eventspb_model_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3650,7 +3760,7 @@ func (x *QueueInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueInfo.ProtoReflect.Descriptor instead.
 func (*QueueInfo) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{36}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *QueueInfo) GetQueue() string {
@@ -3749,7 +3859,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_events_eventspb_model_proto_msgTypes[37]
+	mi := &file_events_eventspb_model_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3761,7 +3871,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[37]
+	mi := &file_events_eventspb_model_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3774,7 +3884,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{37}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Hold) GetReason() Hold_Reason {
@@ -3836,7 +3946,7 @@ type Failing struct {
 
 func (x *Failing) Reset() {
 	*x = Failing{}
-	mi := &file_events_eventspb_model_proto_msgTypes[38]
+	mi := &file_events_eventspb_model_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3848,7 +3958,7 @@ func (x *Failing) String() string {
 func (*Failing) ProtoMessage() {}
 
 func (x *Failing) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[38]
+	mi := &file_events_eventspb_model_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3861,7 +3971,7 @@ func (x *Failing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failing.ProtoReflect.Descriptor instead.
 func (*Failing) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{38}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Failing) GetCount() uint64 {
@@ -3923,7 +4033,7 @@ type StreamInfo struct {
 
 func (x *StreamInfo) Reset() {
 	*x = StreamInfo{}
-	mi := &file_events_eventspb_model_proto_msgTypes[39]
+	mi := &file_events_eventspb_model_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3935,7 +4045,7 @@ func (x *StreamInfo) String() string {
 func (*StreamInfo) ProtoMessage() {}
 
 func (x *StreamInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[39]
+	mi := &file_events_eventspb_model_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3948,7 +4058,7 @@ func (x *StreamInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamInfo.ProtoReflect.Descriptor instead.
 func (*StreamInfo) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{39}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *StreamInfo) GetStream() string {
@@ -4005,7 +4115,7 @@ type Cursor struct {
 
 func (x *Cursor) Reset() {
 	*x = Cursor{}
-	mi := &file_events_eventspb_model_proto_msgTypes[40]
+	mi := &file_events_eventspb_model_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4017,7 +4127,7 @@ func (x *Cursor) String() string {
 func (*Cursor) ProtoMessage() {}
 
 func (x *Cursor) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[40]
+	mi := &file_events_eventspb_model_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4030,7 +4140,7 @@ func (x *Cursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cursor.ProtoReflect.Descriptor instead.
 func (*Cursor) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{40}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Cursor) GetQueue() string {
@@ -4077,6 +4187,10 @@ type Stored struct {
 	ReplaceKey string `protobuf:"bytes,16,opt,name=replace_key,json=replaceKey,proto3" json:"replace_key,omitempty"`
 	// The last Settle.waited_ms.
 	WaitedMs int64 `protobuf:"varint,17,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`
+	// It omits Mark.result.
+	Mark *Mark `protobuf:"bytes,18,opt,name=mark,proto3" json:"mark,omitempty"`
+	// See Append.uncounted.
+	Uncounted bool `protobuf:"varint,19,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
 	// The position in the stream that a subscription copied the message from, or 0.
 	Position      uint64 `protobuf:"varint,120,opt,name=position,proto3" json:"position,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -4085,7 +4199,7 @@ type Stored struct {
 
 func (x *Stored) Reset() {
 	*x = Stored{}
-	mi := &file_events_eventspb_model_proto_msgTypes[41]
+	mi := &file_events_eventspb_model_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4097,7 +4211,7 @@ func (x *Stored) String() string {
 func (*Stored) ProtoMessage() {}
 
 func (x *Stored) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[41]
+	mi := &file_events_eventspb_model_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4110,7 +4224,7 @@ func (x *Stored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stored.ProtoReflect.Descriptor instead.
 func (*Stored) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{41}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Stored) GetQueue() string {
@@ -4232,6 +4346,20 @@ func (x *Stored) GetWaitedMs() int64 {
 	return 0
 }
 
+func (x *Stored) GetMark() *Mark {
+	if x != nil {
+		return x.Mark
+	}
+	return nil
+}
+
+func (x *Stored) GetUncounted() bool {
+	if x != nil {
+		return x.Uncounted
+	}
+	return false
+}
+
 func (x *Stored) GetPosition() uint64 {
 	if x != nil {
 		return x.Position
@@ -4285,7 +4413,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\benvelope\x18\a \x01(\fR\benvelope\"7\n" +
 	"\vKafkaHeader\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value\"\xd0\x02\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\"\xee\x02\n" +
 	"\x06Append\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x16\n" +
 	"\x06stream\x18\x02 \x01(\tR\x06stream\x12\x18\n" +
@@ -4298,11 +4426,18 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\ttransient\x18\x06 \x01(\bR\ttransient\x122\n" +
 	"\areplace\x18\a \x01(\v2\x18.covey.events.v1.ReplaceR\areplace\x12!\n" +
 	"\fparent_queue\x18\x14 \x01(\tR\vparentQueue\x12\x1b\n" +
-	"\tparent_id\x18\x15 \x01(\tR\bparentId\"k\n" +
+	"\tparent_id\x18\x15 \x01(\tR\bparentId\x12\x1c\n" +
+	"\tuncounted\x18\x16 \x01(\bR\tuncounted\"\x89\x01\n" +
 	"\aReplace\x12,\n" +
 	"\x06result\x18\x01 \x01(\v2\x14.covey.events.v1.PutR\x06result\x12\x16\n" +
 	"\x06except\x18\x02 \x03(\x04R\x06except\x12\x1a\n" +
-	"\boriginal\x18\x03 \x01(\x04R\boriginal\"I\n" +
+	"\boriginal\x18\x03 \x01(\x04R\boriginal\x12\x1c\n" +
+	"\tsupersede\x18\x04 \x01(\bR\tsupersede\"s\n" +
+	"\x04Mark\x12\x1c\n" +
+	"\tcancelled\x18\x01 \x01(\bR\tcancelled\x12\x1f\n" +
+	"\vreplaced_by\x18\x02 \x01(\tR\n" +
+	"replacedBy\x12,\n" +
+	"\x06result\x18\x03 \x01(\v2\x14.covey.events.v1.PutR\x06result\"I\n" +
 	"\aReceipt\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1c\n" +
@@ -4343,13 +4478,14 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\twaited_ms\x18\t \x01(\x03R\bwaitedMs\x12\x1c\n" +
 	"\tunhurried\x18\n" +
 	" \x01(\bR\tunhurried\x12\x1a\n" +
-	"\bposition\x18x \x01(\x04R\bposition\"p\n" +
+	"\bposition\x18x \x01(\x04R\bposition\"\x8a\x01\n" +
 	"\x05Batch\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x129\n" +
 	"\n" +
 	"deliveries\x18\x02 \x03(\v2\x19.covey.events.v1.DeliveryR\n" +
 	"deliveries\x12\x16\n" +
-	"\x06wanted\x18\x03 \x01(\bR\x06wanted\"X\n" +
+	"\x06wanted\x18\x03 \x01(\bR\x06wanted\x12\x18\n" +
+	"\aversion\x18\x04 \x01(\x04R\aversion\"X\n" +
 	"\x06Record\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x122\n" +
 	"\amessage\x18\x02 \x01(\v2\x18.covey.events.v1.MessageR\amessage\"\x9f\x02\n" +
@@ -4423,13 +4559,14 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x04from\";\n" +
 	"\vUnsubscribe\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x14\n" +
-	"\x05queue\x18\x02 \x01(\tR\x05queue\"\x8b\x01\n" +
+	"\x05queue\x18\x02 \x01(\tR\x05queue\"\xa3\x01\n" +
 	"\x05Purge\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04seqs\x18\x02 \x03(\x04R\x04seqs\x12\x12\n" +
 	"\x04dead\x18\x03 \x01(\bR\x04dead\x12\x16\n" +
 	"\x06except\x18\x04 \x03(\x04R\x06except\x12,\n" +
-	"\x06result\x18\x05 \x01(\v2\x14.covey.events.v1.PutR\x06result\"\x8a\x01\n" +
+	"\x06result\x18\x05 \x01(\v2\x14.covey.events.v1.PutR\x06result\x12\x16\n" +
+	"\x06cancel\x18\x06 \x01(\bR\x06cancel\"\x8a\x01\n" +
 	"\aRedrive\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04seqs\x18\x02 \x03(\x04R\x04seqs\x12*\n" +
@@ -4500,7 +4637,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\bdedup_ms\x18\x01 \x01(\x03R\adedupMs\x12\x14\n" +
 	"\x05sweep\x18\x02 \x01(\x03R\x05sweep\x12\x12\n" +
 	"\x04bulk\x18\x03 \x01(\x03R\x04bulk\x12\x19\n" +
-	"\bgroup_ms\x18\x04 \x01(\x03R\agroupMs\"\xe7\x02\n" +
+	"\bgroup_ms\x18\x04 \x01(\x03R\agroupMs\"\x9a\x03\n" +
 	"\aOutcome\x124\n" +
 	"\breceipts\x18\x01 \x03(\v2\x18.covey.events.v1.ReceiptR\breceipts\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x14\n" +
@@ -4511,7 +4648,9 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\tunblocked\x18\x06 \x03(\v2\x1a.covey.events.v1.UnblockedR\tunblocked\x124\n" +
 	"\barrivals\x18\a \x03(\v2\x18.covey.events.v1.ArrivalR\barrivals\x125\n" +
 	"\breplaced\x18\b \x03(\v2\x19.covey.events.v1.ReplacedR\breplaced\x12\x18\n" +
-	"\adrained\x18\t \x03(\x04R\adrained\"\x83\x01\n" +
+	"\adrained\x18\t \x03(\x04R\adrained\x121\n" +
+	"\x06marked\x18\n" +
+	" \x03(\v2\x19.covey.events.v1.ReplacedR\x06marked\"\x83\x01\n" +
 	"\aArrival\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x19\n" +
 	"\bgroup_id\x18\x02 \x01(\x04R\agroupId\x125\n" +
@@ -4579,7 +4718,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x06newest\x18\x06 \x01(\x04R\x06newest\":\n" +
 	"\x06Cursor\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x1a\n" +
-	"\bposition\x18\x02 \x01(\x04R\bposition\"\xb4\x04\n" +
+	"\bposition\x18\x02 \x01(\x04R\bposition\"\xfd\x04\n" +
 	"\x06Stored\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x18\n" +
@@ -4600,7 +4739,9 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\bpriority\x18\x0f \x01(\x0e2\x19.covey.events.v1.PriorityR\bpriority\x12\x1f\n" +
 	"\vreplace_key\x18\x10 \x01(\tR\n" +
 	"replaceKey\x12\x1b\n" +
-	"\twaited_ms\x18\x11 \x01(\x03R\bwaitedMs\x12\x1a\n" +
+	"\twaited_ms\x18\x11 \x01(\x03R\bwaitedMs\x12)\n" +
+	"\x04mark\x18\x12 \x01(\v2\x15.covey.events.v1.MarkR\x04mark\x12\x1c\n" +
+	"\tuncounted\x18\x13 \x01(\bR\tuncounted\x12\x1a\n" +
 	"\bposition\x18x \x01(\x04R\bposition*D\n" +
 	"\bPriority\x12\x13\n" +
 	"\x0fPRIORITY_NORMAL\x10\x00\x12\x11\n" +
@@ -4638,7 +4779,7 @@ func file_events_eventspb_model_proto_rawDescGZIP() []byte {
 }
 
 var file_events_eventspb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_events_eventspb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
+var file_events_eventspb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
 var file_events_eventspb_model_proto_goTypes = []any{
 	(Priority)(0),       // 0: covey.events.v1.Priority
 	(Verdict)(0),        // 1: covey.events.v1.Verdict
@@ -4651,102 +4792,106 @@ var file_events_eventspb_model_proto_goTypes = []any{
 	(*KafkaHeader)(nil), // 8: covey.events.v1.KafkaHeader
 	(*Append)(nil),      // 9: covey.events.v1.Append
 	(*Replace)(nil),     // 10: covey.events.v1.Replace
-	(*Receipt)(nil),     // 11: covey.events.v1.Receipt
-	(*Lease)(nil),       // 12: covey.events.v1.Lease
-	(*Settle)(nil),      // 13: covey.events.v1.Settle
-	(*Delivery)(nil),    // 14: covey.events.v1.Delivery
-	(*Batch)(nil),       // 15: covey.events.v1.Batch
-	(*Record)(nil),      // 16: covey.events.v1.Record
-	(*Item)(nil),        // 17: covey.events.v1.Item
-	(*Removed)(nil),     // 18: covey.events.v1.Removed
-	(*Condition)(nil),   // 19: covey.events.v1.Condition
-	(*Put)(nil),         // 20: covey.events.v1.Put
-	(*Timer)(nil),       // 21: covey.events.v1.Timer
-	(*Delete)(nil),      // 22: covey.events.v1.Delete
-	(*Change)(nil),      // 23: covey.events.v1.Change
-	(*Subscribe)(nil),   // 24: covey.events.v1.Subscribe
-	(*Unsubscribe)(nil), // 25: covey.events.v1.Unsubscribe
-	(*Purge)(nil),       // 26: covey.events.v1.Purge
-	(*Redrive)(nil),     // 27: covey.events.v1.Redrive
-	(*Span)(nil),        // 28: covey.events.v1.Span
-	(*Feed)(nil),        // 29: covey.events.v1.Feed
-	(*Trim)(nil),        // 30: covey.events.v1.Trim
-	(*Drop)(nil),        // 31: covey.events.v1.Drop
-	(*Forget)(nil),      // 32: covey.events.v1.Forget
-	(*Referrer)(nil),    // 33: covey.events.v1.Referrer
-	(*Txn)(nil),         // 34: covey.events.v1.Txn
-	(*Bounds)(nil),      // 35: covey.events.v1.Bounds
-	(*Outcome)(nil),     // 36: covey.events.v1.Outcome
-	(*Arrival)(nil),     // 37: covey.events.v1.Arrival
-	(*Replaced)(nil),    // 38: covey.events.v1.Replaced
-	(*GroupInfo)(nil),   // 39: covey.events.v1.GroupInfo
-	(*Unblocked)(nil),   // 40: covey.events.v1.Unblocked
-	(*QueueInfo)(nil),   // 41: covey.events.v1.QueueInfo
-	(*Hold)(nil),        // 42: covey.events.v1.Hold
-	(*Failing)(nil),     // 43: covey.events.v1.Failing
-	(*StreamInfo)(nil),  // 44: covey.events.v1.StreamInfo
-	(*Cursor)(nil),      // 45: covey.events.v1.Cursor
-	(*Stored)(nil),      // 46: covey.events.v1.Stored
-	nil,                 // 47: covey.events.v1.Message.AttributesEntry
-	nil,                 // 48: covey.events.v1.Txn.CauseEntry
-	(*Piece)(nil),       // 49: covey.events.v1.Piece
+	(*Mark)(nil),        // 11: covey.events.v1.Mark
+	(*Receipt)(nil),     // 12: covey.events.v1.Receipt
+	(*Lease)(nil),       // 13: covey.events.v1.Lease
+	(*Settle)(nil),      // 14: covey.events.v1.Settle
+	(*Delivery)(nil),    // 15: covey.events.v1.Delivery
+	(*Batch)(nil),       // 16: covey.events.v1.Batch
+	(*Record)(nil),      // 17: covey.events.v1.Record
+	(*Item)(nil),        // 18: covey.events.v1.Item
+	(*Removed)(nil),     // 19: covey.events.v1.Removed
+	(*Condition)(nil),   // 20: covey.events.v1.Condition
+	(*Put)(nil),         // 21: covey.events.v1.Put
+	(*Timer)(nil),       // 22: covey.events.v1.Timer
+	(*Delete)(nil),      // 23: covey.events.v1.Delete
+	(*Change)(nil),      // 24: covey.events.v1.Change
+	(*Subscribe)(nil),   // 25: covey.events.v1.Subscribe
+	(*Unsubscribe)(nil), // 26: covey.events.v1.Unsubscribe
+	(*Purge)(nil),       // 27: covey.events.v1.Purge
+	(*Redrive)(nil),     // 28: covey.events.v1.Redrive
+	(*Span)(nil),        // 29: covey.events.v1.Span
+	(*Feed)(nil),        // 30: covey.events.v1.Feed
+	(*Trim)(nil),        // 31: covey.events.v1.Trim
+	(*Drop)(nil),        // 32: covey.events.v1.Drop
+	(*Forget)(nil),      // 33: covey.events.v1.Forget
+	(*Referrer)(nil),    // 34: covey.events.v1.Referrer
+	(*Txn)(nil),         // 35: covey.events.v1.Txn
+	(*Bounds)(nil),      // 36: covey.events.v1.Bounds
+	(*Outcome)(nil),     // 37: covey.events.v1.Outcome
+	(*Arrival)(nil),     // 38: covey.events.v1.Arrival
+	(*Replaced)(nil),    // 39: covey.events.v1.Replaced
+	(*GroupInfo)(nil),   // 40: covey.events.v1.GroupInfo
+	(*Unblocked)(nil),   // 41: covey.events.v1.Unblocked
+	(*QueueInfo)(nil),   // 42: covey.events.v1.QueueInfo
+	(*Hold)(nil),        // 43: covey.events.v1.Hold
+	(*Failing)(nil),     // 44: covey.events.v1.Failing
+	(*StreamInfo)(nil),  // 45: covey.events.v1.StreamInfo
+	(*Cursor)(nil),      // 46: covey.events.v1.Cursor
+	(*Stored)(nil),      // 47: covey.events.v1.Stored
+	nil,                 // 48: covey.events.v1.Message.AttributesEntry
+	nil,                 // 49: covey.events.v1.Txn.CauseEntry
+	(*Piece)(nil),       // 50: covey.events.v1.Piece
 }
 var file_events_eventspb_model_proto_depIdxs = []int32{
-	47, // 0: covey.events.v1.Message.attributes:type_name -> covey.events.v1.Message.AttributesEntry
+	48, // 0: covey.events.v1.Message.attributes:type_name -> covey.events.v1.Message.AttributesEntry
 	0,  // 1: covey.events.v1.Message.priority:type_name -> covey.events.v1.Priority
 	7,  // 2: covey.events.v1.Message.kafka:type_name -> covey.events.v1.KafkaRecord
-	49, // 3: covey.events.v1.Message.pieces:type_name -> covey.events.v1.Piece
+	50, // 3: covey.events.v1.Message.pieces:type_name -> covey.events.v1.Piece
 	6,  // 4: covey.events.v1.Message.input:type_name -> covey.events.v1.ObjectName
 	6,  // 5: covey.events.v1.Message.output:type_name -> covey.events.v1.ObjectName
 	8,  // 6: covey.events.v1.KafkaRecord.headers:type_name -> covey.events.v1.KafkaHeader
 	10, // 7: covey.events.v1.Append.replace:type_name -> covey.events.v1.Replace
-	20, // 8: covey.events.v1.Replace.result:type_name -> covey.events.v1.Put
-	12, // 9: covey.events.v1.Settle.lease:type_name -> covey.events.v1.Lease
-	1,  // 10: covey.events.v1.Settle.verdict:type_name -> covey.events.v1.Verdict
-	2,  // 11: covey.events.v1.Settle.ending:type_name -> covey.events.v1.Ending
-	12, // 12: covey.events.v1.Delivery.lease:type_name -> covey.events.v1.Lease
-	5,  // 13: covey.events.v1.Delivery.message:type_name -> covey.events.v1.Message
-	14, // 14: covey.events.v1.Batch.deliveries:type_name -> covey.events.v1.Delivery
-	5,  // 15: covey.events.v1.Record.message:type_name -> covey.events.v1.Message
-	18, // 16: covey.events.v1.Item.removed:type_name -> covey.events.v1.Removed
-	0,  // 17: covey.events.v1.Removed.priority:type_name -> covey.events.v1.Priority
-	21, // 18: covey.events.v1.Put.timer:type_name -> covey.events.v1.Timer
-	17, // 19: covey.events.v1.Change.old:type_name -> covey.events.v1.Item
-	17, // 20: covey.events.v1.Change.new:type_name -> covey.events.v1.Item
-	20, // 21: covey.events.v1.Purge.result:type_name -> covey.events.v1.Put
-	28, // 22: covey.events.v1.Redrive.span:type_name -> covey.events.v1.Span
-	19, // 23: covey.events.v1.Txn.conditions:type_name -> covey.events.v1.Condition
-	13, // 24: covey.events.v1.Txn.settles:type_name -> covey.events.v1.Settle
-	20, // 25: covey.events.v1.Txn.puts:type_name -> covey.events.v1.Put
-	22, // 26: covey.events.v1.Txn.deletes:type_name -> covey.events.v1.Delete
-	9,  // 27: covey.events.v1.Txn.appends:type_name -> covey.events.v1.Append
-	24, // 28: covey.events.v1.Txn.subscribes:type_name -> covey.events.v1.Subscribe
-	25, // 29: covey.events.v1.Txn.unsubscribes:type_name -> covey.events.v1.Unsubscribe
-	26, // 30: covey.events.v1.Txn.purges:type_name -> covey.events.v1.Purge
-	27, // 31: covey.events.v1.Txn.redrives:type_name -> covey.events.v1.Redrive
-	31, // 32: covey.events.v1.Txn.drops:type_name -> covey.events.v1.Drop
-	32, // 33: covey.events.v1.Txn.forgets:type_name -> covey.events.v1.Forget
-	29, // 34: covey.events.v1.Txn.feeds:type_name -> covey.events.v1.Feed
-	30, // 35: covey.events.v1.Txn.trims:type_name -> covey.events.v1.Trim
-	48, // 36: covey.events.v1.Txn.cause:type_name -> covey.events.v1.Txn.CauseEntry
-	35, // 37: covey.events.v1.Txn.bounds:type_name -> covey.events.v1.Bounds
-	11, // 38: covey.events.v1.Outcome.receipts:type_name -> covey.events.v1.Receipt
-	40, // 39: covey.events.v1.Outcome.unblocked:type_name -> covey.events.v1.Unblocked
-	37, // 40: covey.events.v1.Outcome.arrivals:type_name -> covey.events.v1.Arrival
-	38, // 41: covey.events.v1.Outcome.replaced:type_name -> covey.events.v1.Replaced
-	0,  // 42: covey.events.v1.Arrival.priority:type_name -> covey.events.v1.Priority
-	42, // 43: covey.events.v1.QueueInfo.hold:type_name -> covey.events.v1.Hold
-	43, // 44: covey.events.v1.QueueInfo.failing:type_name -> covey.events.v1.Failing
-	4,  // 45: covey.events.v1.Hold.reason:type_name -> covey.events.v1.Hold.Reason
-	45, // 46: covey.events.v1.StreamInfo.cursors:type_name -> covey.events.v1.Cursor
-	3,  // 47: covey.events.v1.Stored.state:type_name -> covey.events.v1.State
-	5,  // 48: covey.events.v1.Stored.message:type_name -> covey.events.v1.Message
-	0,  // 49: covey.events.v1.Stored.priority:type_name -> covey.events.v1.Priority
-	50, // [50:50] is the sub-list for method output_type
-	50, // [50:50] is the sub-list for method input_type
-	50, // [50:50] is the sub-list for extension type_name
-	50, // [50:50] is the sub-list for extension extendee
-	0,  // [0:50] is the sub-list for field type_name
+	21, // 8: covey.events.v1.Replace.result:type_name -> covey.events.v1.Put
+	21, // 9: covey.events.v1.Mark.result:type_name -> covey.events.v1.Put
+	13, // 10: covey.events.v1.Settle.lease:type_name -> covey.events.v1.Lease
+	1,  // 11: covey.events.v1.Settle.verdict:type_name -> covey.events.v1.Verdict
+	2,  // 12: covey.events.v1.Settle.ending:type_name -> covey.events.v1.Ending
+	13, // 13: covey.events.v1.Delivery.lease:type_name -> covey.events.v1.Lease
+	5,  // 14: covey.events.v1.Delivery.message:type_name -> covey.events.v1.Message
+	15, // 15: covey.events.v1.Batch.deliveries:type_name -> covey.events.v1.Delivery
+	5,  // 16: covey.events.v1.Record.message:type_name -> covey.events.v1.Message
+	19, // 17: covey.events.v1.Item.removed:type_name -> covey.events.v1.Removed
+	0,  // 18: covey.events.v1.Removed.priority:type_name -> covey.events.v1.Priority
+	22, // 19: covey.events.v1.Put.timer:type_name -> covey.events.v1.Timer
+	18, // 20: covey.events.v1.Change.old:type_name -> covey.events.v1.Item
+	18, // 21: covey.events.v1.Change.new:type_name -> covey.events.v1.Item
+	21, // 22: covey.events.v1.Purge.result:type_name -> covey.events.v1.Put
+	29, // 23: covey.events.v1.Redrive.span:type_name -> covey.events.v1.Span
+	20, // 24: covey.events.v1.Txn.conditions:type_name -> covey.events.v1.Condition
+	14, // 25: covey.events.v1.Txn.settles:type_name -> covey.events.v1.Settle
+	21, // 26: covey.events.v1.Txn.puts:type_name -> covey.events.v1.Put
+	23, // 27: covey.events.v1.Txn.deletes:type_name -> covey.events.v1.Delete
+	9,  // 28: covey.events.v1.Txn.appends:type_name -> covey.events.v1.Append
+	25, // 29: covey.events.v1.Txn.subscribes:type_name -> covey.events.v1.Subscribe
+	26, // 30: covey.events.v1.Txn.unsubscribes:type_name -> covey.events.v1.Unsubscribe
+	27, // 31: covey.events.v1.Txn.purges:type_name -> covey.events.v1.Purge
+	28, // 32: covey.events.v1.Txn.redrives:type_name -> covey.events.v1.Redrive
+	32, // 33: covey.events.v1.Txn.drops:type_name -> covey.events.v1.Drop
+	33, // 34: covey.events.v1.Txn.forgets:type_name -> covey.events.v1.Forget
+	30, // 35: covey.events.v1.Txn.feeds:type_name -> covey.events.v1.Feed
+	31, // 36: covey.events.v1.Txn.trims:type_name -> covey.events.v1.Trim
+	49, // 37: covey.events.v1.Txn.cause:type_name -> covey.events.v1.Txn.CauseEntry
+	36, // 38: covey.events.v1.Txn.bounds:type_name -> covey.events.v1.Bounds
+	12, // 39: covey.events.v1.Outcome.receipts:type_name -> covey.events.v1.Receipt
+	41, // 40: covey.events.v1.Outcome.unblocked:type_name -> covey.events.v1.Unblocked
+	38, // 41: covey.events.v1.Outcome.arrivals:type_name -> covey.events.v1.Arrival
+	39, // 42: covey.events.v1.Outcome.replaced:type_name -> covey.events.v1.Replaced
+	39, // 43: covey.events.v1.Outcome.marked:type_name -> covey.events.v1.Replaced
+	0,  // 44: covey.events.v1.Arrival.priority:type_name -> covey.events.v1.Priority
+	43, // 45: covey.events.v1.QueueInfo.hold:type_name -> covey.events.v1.Hold
+	44, // 46: covey.events.v1.QueueInfo.failing:type_name -> covey.events.v1.Failing
+	4,  // 47: covey.events.v1.Hold.reason:type_name -> covey.events.v1.Hold.Reason
+	46, // 48: covey.events.v1.StreamInfo.cursors:type_name -> covey.events.v1.Cursor
+	3,  // 49: covey.events.v1.Stored.state:type_name -> covey.events.v1.State
+	5,  // 50: covey.events.v1.Stored.message:type_name -> covey.events.v1.Message
+	0,  // 51: covey.events.v1.Stored.priority:type_name -> covey.events.v1.Priority
+	11, // 52: covey.events.v1.Stored.mark:type_name -> covey.events.v1.Mark
+	53, // [53:53] is the sub-list for method output_type
+	53, // [53:53] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_events_eventspb_model_proto_init() }
@@ -4755,14 +4900,14 @@ func file_events_eventspb_model_proto_init() {
 		return
 	}
 	file_events_eventspb_object_proto_init()
-	file_events_eventspb_model_proto_msgTypes[14].OneofWrappers = []any{
+	file_events_eventspb_model_proto_msgTypes[15].OneofWrappers = []any{
 		(*Condition_Revision)(nil),
 		(*Condition_Below)(nil),
 		(*Condition_Exists)(nil),
 		(*Condition_Newest)(nil),
 		(*Condition_Fewer)(nil),
 	}
-	file_events_eventspb_model_proto_msgTypes[19].OneofWrappers = []any{
+	file_events_eventspb_model_proto_msgTypes[20].OneofWrappers = []any{
 		(*Subscribe_Now)(nil),
 		(*Subscribe_Position)(nil),
 		(*Subscribe_TimeUnixMs)(nil),
@@ -4773,7 +4918,7 @@ func file_events_eventspb_model_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_events_eventspb_model_proto_rawDesc), len(file_events_eventspb_model_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   44,
+			NumMessages:   45,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -348,7 +348,9 @@ type LeaseRequest struct {
 	// With default_hold, that is all but the first.
 	Ahead map[string]int32 `protobuf:"bytes,9,rep,name=ahead,proto3" json:"ahead,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// Leases whose payloads the node has fetched, and that wait there for room. See Batch.wanted.
-	Offers        []*Lease `protobuf:"bytes,10,rep,name=offers,proto3" json:"offers,omitempty"`
+	Offers []*Lease `protobuf:"bytes,10,rep,name=offers,proto3" json:"offers,omitempty"`
+	// The numbers above apply to each version that a queue's messages call, under the keys of events.HoldKey.
+	ByVersion     bool `protobuf:"varint,11,opt,name=by_version,json=byVersion,proto3" json:"by_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -453,12 +455,19 @@ func (x *LeaseRequest) GetOffers() []*Lease {
 	return nil
 }
 
+func (x *LeaseRequest) GetByVersion() bool {
+	if x != nil {
+		return x.ByVersion
+	}
+	return false
+}
+
 type LeaseResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Batches []*Batch               `protobuf:"bytes,1,rep,name=batches,proto3" json:"batches,omitempty"`
 	// The term of the leader that granted the leases.
 	Term uint64 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
-	// Exclusive leases count from this long after the request arrived. It may be negative.
+	// The leases count from this long after the request arrived. It may be negative.
 	WaitedMs      int64 `protobuf:"varint,3,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1092,7 +1101,9 @@ type RangeRequest struct {
 	// The key of an item whose revision the response reports.
 	Witness string `protobuf:"bytes,10,opt,name=witness,proto3" json:"witness,omitempty"`
 	// Only the items that were put with this group. Of the other fields, only after and max apply then.
-	Group         string `protobuf:"bytes,11,opt,name=group,proto3" json:"group,omitempty"`
+	Group string `protobuf:"bytes,11,opt,name=group,proto3" json:"group,omitempty"`
+	// Only the results of calls that have failed. Of the other fields, only group, after and max apply then.
+	Failed        bool `protobuf:"varint,12,opt,name=failed,proto3" json:"failed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1202,6 +1213,13 @@ func (x *RangeRequest) GetGroup() string {
 		return x.Group
 	}
 	return ""
+}
+
+func (x *RangeRequest) GetFailed() bool {
+	if x != nil {
+		return x.Failed
+	}
+	return false
 }
 
 type RangeResponse struct {
@@ -1494,14 +1512,16 @@ type BrowseRequest struct {
 	Group string `protobuf:"bytes,7,opt,name=group,proto3" json:"group,omitempty"`
 	// Lists only the leased messages.
 	Leased bool `protobuf:"varint,8,opt,name=leased,proto3" json:"leased,omitempty"`
-	// Omits the payloads and the attributes.
+	// Omits the payloads, and the attributes that no selector needs.
 	Brief bool `protobuf:"varint,9,opt,name=brief,proto3" json:"brief,omitempty"`
 	// Like id, for several. The response is brief, and omits those that are not found.
 	Ids []string `protobuf:"bytes,10,rep,name=ids,proto3" json:"ids,omitempty"`
 	// With id: how long to wait for the message to be done, dead or removed, at most events.MaxWait.
 	WaitMs int64 `protobuf:"varint,20,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	// With wait_ms: the wait also ends once Stored.attempt exceeds this, unless it is 0.
-	WaitAttempt   uint32 `protobuf:"varint,21,opt,name=wait_attempt,json=waitAttempt,proto3" json:"wait_attempt,omitempty"`
+	WaitAttempt uint32 `protobuf:"varint,21,opt,name=wait_attempt,json=waitAttempt,proto3" json:"wait_attempt,omitempty"`
+	// With wait_ms: the message whose handler is waiting, if any.
+	Waiter        *Waiter `protobuf:"bytes,22,opt,name=waiter,proto3" json:"waiter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1620,6 +1640,67 @@ func (x *BrowseRequest) GetWaitAttempt() uint32 {
 	return 0
 }
 
+func (x *BrowseRequest) GetWaiter() *Waiter {
+	if x != nil {
+		return x.Waiter
+	}
+	return nil
+}
+
+// Waiter names a leased message whose handler waits for other messages. For that time, it counts neither towards
+// its group's limit, nor as unfinished for the other waiters of its group.
+type Waiter struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Queue         string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
+	Id            string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Waiter) Reset() {
+	*x = Waiter{}
+	mi := &file_events_eventspb_service_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Waiter) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Waiter) ProtoMessage() {}
+
+func (x *Waiter) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_service_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Waiter.ProtoReflect.Descriptor instead.
+func (*Waiter) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *Waiter) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *Waiter) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
 type BrowseResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Messages      []*Stored              `protobuf:"bytes,1,rep,name=messages,proto3" json:"messages,omitempty"`
@@ -1630,7 +1711,7 @@ type BrowseResponse struct {
 
 func (x *BrowseResponse) Reset() {
 	*x = BrowseResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[21]
+	mi := &file_events_eventspb_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1642,7 +1723,7 @@ func (x *BrowseResponse) String() string {
 func (*BrowseResponse) ProtoMessage() {}
 
 func (x *BrowseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[21]
+	mi := &file_events_eventspb_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1655,7 +1736,7 @@ func (x *BrowseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrowseResponse.ProtoReflect.Descriptor instead.
 func (*BrowseResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{21}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *BrowseResponse) GetMessages() []*Stored {
@@ -1683,7 +1764,7 @@ type CancelRequest struct {
 
 func (x *CancelRequest) Reset() {
 	*x = CancelRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[22]
+	mi := &file_events_eventspb_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1695,7 +1776,7 @@ func (x *CancelRequest) String() string {
 func (*CancelRequest) ProtoMessage() {}
 
 func (x *CancelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[22]
+	mi := &file_events_eventspb_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1708,7 +1789,7 @@ func (x *CancelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{22}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CancelRequest) GetId() string {
@@ -1735,7 +1816,7 @@ type CancelResponse struct {
 
 func (x *CancelResponse) Reset() {
 	*x = CancelResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[23]
+	mi := &file_events_eventspb_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1747,7 +1828,7 @@ func (x *CancelResponse) String() string {
 func (*CancelResponse) ProtoMessage() {}
 
 func (x *CancelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[23]
+	mi := &file_events_eventspb_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1760,7 +1841,7 @@ func (x *CancelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelResponse.ProtoReflect.Descriptor instead.
 func (*CancelResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{23}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CancelResponse) GetMessage() *Stored {
@@ -1786,7 +1867,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[24]
+	mi := &file_events_eventspb_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1798,7 +1879,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[24]
+	mi := &file_events_eventspb_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1811,7 +1892,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{24}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ListGroupsRequest) GetApp() string {
@@ -1867,7 +1948,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[25]
+	mi := &file_events_eventspb_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1879,7 +1960,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[25]
+	mi := &file_events_eventspb_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1892,7 +1973,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{25}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListGroupsResponse) GetGroups() []*NamedGroup {
@@ -1920,7 +2001,7 @@ type NamedGroup struct {
 
 func (x *NamedGroup) Reset() {
 	*x = NamedGroup{}
-	mi := &file_events_eventspb_service_proto_msgTypes[26]
+	mi := &file_events_eventspb_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1932,7 +2013,7 @@ func (x *NamedGroup) String() string {
 func (*NamedGroup) ProtoMessage() {}
 
 func (x *NamedGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[26]
+	mi := &file_events_eventspb_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1945,7 +2026,7 @@ func (x *NamedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamedGroup.ProtoReflect.Descriptor instead.
 func (*NamedGroup) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{26}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *NamedGroup) GetName() string {
@@ -1974,14 +2055,16 @@ type CountGroupRequest struct {
 	App   string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
 	Group string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
 	// How long to wait until none of its messages waits or runs, at most events.MaxWait.
-	WaitMs        int64 `protobuf:"varint,3,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	WaitMs int64 `protobuf:"varint,3,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	// With wait_ms: the message whose handler is waiting, if any.
+	Waiter        *Waiter `protobuf:"bytes,4,opt,name=waiter,proto3" json:"waiter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CountGroupRequest) Reset() {
 	*x = CountGroupRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[27]
+	mi := &file_events_eventspb_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1993,7 +2076,7 @@ func (x *CountGroupRequest) String() string {
 func (*CountGroupRequest) ProtoMessage() {}
 
 func (x *CountGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[27]
+	mi := &file_events_eventspb_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2006,7 +2089,7 @@ func (x *CountGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountGroupRequest.ProtoReflect.Descriptor instead.
 func (*CountGroupRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{27}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CountGroupRequest) GetApp() string {
@@ -2030,6 +2113,13 @@ func (x *CountGroupRequest) GetWaitMs() int64 {
 	return 0
 }
 
+func (x *CountGroupRequest) GetWaiter() *Waiter {
+	if x != nil {
+		return x.Waiter
+	}
+	return nil
+}
+
 type CountGroupResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         *GroupInfo             `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -2039,7 +2129,7 @@ type CountGroupResponse struct {
 
 func (x *CountGroupResponse) Reset() {
 	*x = CountGroupResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[28]
+	mi := &file_events_eventspb_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2051,7 +2141,7 @@ func (x *CountGroupResponse) String() string {
 func (*CountGroupResponse) ProtoMessage() {}
 
 func (x *CountGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[28]
+	mi := &file_events_eventspb_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2064,7 +2154,7 @@ func (x *CountGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountGroupResponse.ProtoReflect.Descriptor instead.
 func (*CountGroupResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{28}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CountGroupResponse) GetGroup() *GroupInfo {
@@ -2084,7 +2174,7 @@ type HoldingRequest struct {
 
 func (x *HoldingRequest) Reset() {
 	*x = HoldingRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[29]
+	mi := &file_events_eventspb_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2096,7 +2186,7 @@ func (x *HoldingRequest) String() string {
 func (*HoldingRequest) ProtoMessage() {}
 
 func (x *HoldingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[29]
+	mi := &file_events_eventspb_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2109,7 +2199,7 @@ func (x *HoldingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldingRequest.ProtoReflect.Descriptor instead.
 func (*HoldingRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{29}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *HoldingRequest) GetTerm() uint64 {
@@ -2130,7 +2220,7 @@ type HoldingResponse struct {
 
 func (x *HoldingResponse) Reset() {
 	*x = HoldingResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[30]
+	mi := &file_events_eventspb_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2142,7 +2232,7 @@ func (x *HoldingResponse) String() string {
 func (*HoldingResponse) ProtoMessage() {}
 
 func (x *HoldingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[30]
+	mi := &file_events_eventspb_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2155,7 +2245,7 @@ func (x *HoldingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldingResponse.ProtoReflect.Descriptor instead.
 func (*HoldingResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{30}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *HoldingResponse) GetHeld() []*Held {
@@ -2184,7 +2274,7 @@ type Held struct {
 
 func (x *Held) Reset() {
 	*x = Held{}
-	mi := &file_events_eventspb_service_proto_msgTypes[31]
+	mi := &file_events_eventspb_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2196,7 +2286,7 @@ func (x *Held) String() string {
 func (*Held) ProtoMessage() {}
 
 func (x *Held) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[31]
+	mi := &file_events_eventspb_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2209,7 +2299,7 @@ func (x *Held) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Held.ProtoReflect.Descriptor instead.
 func (*Held) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{31}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Held) GetLease() *Lease {
@@ -2236,7 +2326,7 @@ type BlobsRequest struct {
 
 func (x *BlobsRequest) Reset() {
 	*x = BlobsRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[32]
+	mi := &file_events_eventspb_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2248,7 +2338,7 @@ func (x *BlobsRequest) String() string {
 func (*BlobsRequest) ProtoMessage() {}
 
 func (x *BlobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[32]
+	mi := &file_events_eventspb_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2261,7 +2351,7 @@ func (x *BlobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobsRequest.ProtoReflect.Descriptor instead.
 func (*BlobsRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{32}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *BlobsRequest) GetAfter() string {
@@ -2283,7 +2373,7 @@ type BlobsResponse struct {
 
 func (x *BlobsResponse) Reset() {
 	*x = BlobsResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[33]
+	mi := &file_events_eventspb_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2295,7 +2385,7 @@ func (x *BlobsResponse) String() string {
 func (*BlobsResponse) ProtoMessage() {}
 
 func (x *BlobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[33]
+	mi := &file_events_eventspb_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2308,7 +2398,7 @@ func (x *BlobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobsResponse.ProtoReflect.Descriptor instead.
 func (*BlobsResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{33}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *BlobsResponse) GetDigests() []string {
@@ -2337,7 +2427,7 @@ type ReferrersRequest struct {
 
 func (x *ReferrersRequest) Reset() {
 	*x = ReferrersRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[34]
+	mi := &file_events_eventspb_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2349,7 +2439,7 @@ func (x *ReferrersRequest) String() string {
 func (*ReferrersRequest) ProtoMessage() {}
 
 func (x *ReferrersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[34]
+	mi := &file_events_eventspb_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2362,7 +2452,7 @@ func (x *ReferrersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReferrersRequest.ProtoReflect.Descriptor instead.
 func (*ReferrersRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{34}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ReferrersRequest) GetBlobs() []string {
@@ -2390,7 +2480,7 @@ type ReferrersResponse struct {
 
 func (x *ReferrersResponse) Reset() {
 	*x = ReferrersResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[35]
+	mi := &file_events_eventspb_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2402,7 +2492,7 @@ func (x *ReferrersResponse) String() string {
 func (*ReferrersResponse) ProtoMessage() {}
 
 func (x *ReferrersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[35]
+	mi := &file_events_eventspb_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2415,7 +2505,7 @@ func (x *ReferrersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReferrersResponse.ProtoReflect.Descriptor instead.
 func (*ReferrersResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{35}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ReferrersResponse) GetReferrers() []*Referrer {
@@ -2440,7 +2530,7 @@ type CopyRequest struct {
 
 func (x *CopyRequest) Reset() {
 	*x = CopyRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[36]
+	mi := &file_events_eventspb_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2452,7 +2542,7 @@ func (x *CopyRequest) String() string {
 func (*CopyRequest) ProtoMessage() {}
 
 func (x *CopyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[36]
+	mi := &file_events_eventspb_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2465,7 +2555,7 @@ func (x *CopyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyRequest.ProtoReflect.Descriptor instead.
 func (*CopyRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{36}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{37}
 }
 
 type CopyResponse struct {
@@ -2477,7 +2567,7 @@ type CopyResponse struct {
 
 func (x *CopyResponse) Reset() {
 	*x = CopyResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[37]
+	mi := &file_events_eventspb_service_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2489,7 +2579,7 @@ func (x *CopyResponse) String() string {
 func (*CopyResponse) ProtoMessage() {}
 
 func (x *CopyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[37]
+	mi := &file_events_eventspb_service_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2502,7 +2592,7 @@ func (x *CopyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyResponse.ProtoReflect.Descriptor instead.
 func (*CopyResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{37}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CopyResponse) GetData() []byte {
@@ -2529,7 +2619,7 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\x04code\x18\x01 \x01(\x0e2\x1c.covey.events.v1.RefusalCodeR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x1c\n" +
 	"\tcondition\x18\x03 \x01(\x05R\tcondition\x12)\n" +
-	"\x04item\x18\x04 \x01(\v2\x15.covey.events.v1.ItemR\x04item\"\xd7\x03\n" +
+	"\x04item\x18\x04 \x01(\v2\x15.covey.events.v1.ItemR\x04item\"\xf6\x03\n" +
 	"\fLeaseRequest\x12\x10\n" +
 	"\x03max\x18\x01 \x01(\x05R\x03max\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x17\n" +
@@ -2541,7 +2631,9 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\fdefault_hold\x18\b \x01(\x05R\vdefaultHold\x12>\n" +
 	"\x05ahead\x18\t \x03(\v2(.covey.events.v1.LeaseRequest.AheadEntryR\x05ahead\x12.\n" +
 	"\x06offers\x18\n" +
-	" \x03(\v2\x16.covey.events.v1.LeaseR\x06offers\x1a7\n" +
+	" \x03(\v2\x16.covey.events.v1.LeaseR\x06offers\x12\x1d\n" +
+	"\n" +
+	"by_version\x18\v \x01(\bR\tbyVersion\x1a7\n" +
 	"\tHoldEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x05R\x05value:\x028\x01\x1a8\n" +
@@ -2591,7 +2683,7 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\vGetResponse\x12)\n" +
 	"\x04item\x18\x01 \x01(\v2\x15.covey.events.v1.ItemR\x04item\x12+\n" +
 	"\x05items\x18\x02 \x03(\v2\x15.covey.events.v1.ItemR\x05items\x12\x19\n" +
-	"\bhas_turn\x18\x03 \x01(\bR\ahasTurn\"\x9d\x02\n" +
+	"\bhas_turn\x18\x03 \x01(\bR\ahasTurn\"\xb5\x02\n" +
 	"\fRangeRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x14\n" +
@@ -2604,7 +2696,8 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\x06follow\x18\t \x01(\bR\x06follow\x12\x18\n" +
 	"\awitness\x18\n" +
 	" \x01(\tR\awitness\x12\x14\n" +
-	"\x05group\x18\v \x01(\tR\x05group\"\xb2\x01\n" +
+	"\x05group\x18\v \x01(\tR\x05group\x12\x16\n" +
+	"\x06failed\x18\f \x01(\bR\x06failed\"\xb2\x01\n" +
 	"\rRangeResponse\x12+\n" +
 	"\x05items\x18\x01 \x03(\v2\x15.covey.events.v1.ItemR\x05items\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x14\n" +
@@ -2628,7 +2721,7 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\n" +
 	"SizesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x9b\x02\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xcc\x02\n" +
 	"\rBrowseRequest\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04dead\x18\x02 \x01(\bR\x04dead\x12\x14\n" +
@@ -2642,7 +2735,11 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\x03ids\x18\n" +
 	" \x03(\tR\x03ids\x12\x17\n" +
 	"\await_ms\x18\x14 \x01(\x03R\x06waitMs\x12!\n" +
-	"\fwait_attempt\x18\x15 \x01(\rR\vwaitAttempt\"Y\n" +
+	"\fwait_attempt\x18\x15 \x01(\rR\vwaitAttempt\x12/\n" +
+	"\x06waiter\x18\x16 \x01(\v2\x17.covey.events.v1.WaiterR\x06waiter\".\n" +
+	"\x06Waiter\x12\x14\n" +
+	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\"Y\n" +
 	"\x0eBrowseResponse\x123\n" +
 	"\bmessages\x18\x01 \x03(\v2\x17.covey.events.v1.StoredR\bmessages\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\"7\n" +
@@ -2665,11 +2762,12 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"NamedGroup\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12.\n" +
-	"\x04info\x18\x03 \x01(\v2\x1a.covey.events.v1.GroupInfoR\x04info\"T\n" +
+	"\x04info\x18\x03 \x01(\v2\x1a.covey.events.v1.GroupInfoR\x04info\"\x85\x01\n" +
 	"\x11CountGroupRequest\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x17\n" +
-	"\await_ms\x18\x03 \x01(\x03R\x06waitMs\"F\n" +
+	"\await_ms\x18\x03 \x01(\x03R\x06waitMs\x12/\n" +
+	"\x06waiter\x18\x04 \x01(\v2\x17.covey.events.v1.WaiterR\x06waiter\"F\n" +
 	"\x12CountGroupResponse\x120\n" +
 	"\x05group\x18\x01 \x01(\v2\x1a.covey.events.v1.GroupInfoR\x05group\"$\n" +
 	"\x0eHoldingRequest\x12\x12\n" +
@@ -2736,7 +2834,7 @@ func file_events_eventspb_service_proto_rawDescGZIP() []byte {
 }
 
 var file_events_eventspb_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_events_eventspb_service_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_events_eventspb_service_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
 var file_events_eventspb_service_proto_goTypes = []any{
 	(RefusalCode)(0),           // 0: covey.events.v1.RefusalCode
 	(*CommitRequest)(nil),      // 1: covey.events.v1.CommitRequest
@@ -2760,111 +2858,114 @@ var file_events_eventspb_service_proto_goTypes = []any{
 	(*Upcoming)(nil),           // 19: covey.events.v1.Upcoming
 	(*InspectResponse)(nil),    // 20: covey.events.v1.InspectResponse
 	(*BrowseRequest)(nil),      // 21: covey.events.v1.BrowseRequest
-	(*BrowseResponse)(nil),     // 22: covey.events.v1.BrowseResponse
-	(*CancelRequest)(nil),      // 23: covey.events.v1.CancelRequest
-	(*CancelResponse)(nil),     // 24: covey.events.v1.CancelResponse
-	(*ListGroupsRequest)(nil),  // 25: covey.events.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil), // 26: covey.events.v1.ListGroupsResponse
-	(*NamedGroup)(nil),         // 27: covey.events.v1.NamedGroup
-	(*CountGroupRequest)(nil),  // 28: covey.events.v1.CountGroupRequest
-	(*CountGroupResponse)(nil), // 29: covey.events.v1.CountGroupResponse
-	(*HoldingRequest)(nil),     // 30: covey.events.v1.HoldingRequest
-	(*HoldingResponse)(nil),    // 31: covey.events.v1.HoldingResponse
-	(*Held)(nil),               // 32: covey.events.v1.Held
-	(*BlobsRequest)(nil),       // 33: covey.events.v1.BlobsRequest
-	(*BlobsResponse)(nil),      // 34: covey.events.v1.BlobsResponse
-	(*ReferrersRequest)(nil),   // 35: covey.events.v1.ReferrersRequest
-	(*ReferrersResponse)(nil),  // 36: covey.events.v1.ReferrersResponse
-	(*CopyRequest)(nil),        // 37: covey.events.v1.CopyRequest
-	(*CopyResponse)(nil),       // 38: covey.events.v1.CopyResponse
-	nil,                        // 39: covey.events.v1.LeaseRequest.HoldEntry
-	nil,                        // 40: covey.events.v1.LeaseRequest.AheadEntry
-	nil,                        // 41: covey.events.v1.InspectResponse.SizesEntry
-	(*Txn)(nil),                // 42: covey.events.v1.Txn
-	(*Outcome)(nil),            // 43: covey.events.v1.Outcome
-	(*Item)(nil),               // 44: covey.events.v1.Item
-	(*Lease)(nil),              // 45: covey.events.v1.Lease
-	(*Batch)(nil),              // 46: covey.events.v1.Batch
-	(*Record)(nil),             // 47: covey.events.v1.Record
-	(*QueueInfo)(nil),          // 48: covey.events.v1.QueueInfo
-	(*StreamInfo)(nil),         // 49: covey.events.v1.StreamInfo
-	(*Stored)(nil),             // 50: covey.events.v1.Stored
-	(*GroupInfo)(nil),          // 51: covey.events.v1.GroupInfo
-	(*Referrer)(nil),           // 52: covey.events.v1.Referrer
-	(*SurveyRequest)(nil),      // 53: covey.events.v1.SurveyRequest
-	(*SurveyResponse)(nil),     // 54: covey.events.v1.SurveyResponse
+	(*Waiter)(nil),             // 22: covey.events.v1.Waiter
+	(*BrowseResponse)(nil),     // 23: covey.events.v1.BrowseResponse
+	(*CancelRequest)(nil),      // 24: covey.events.v1.CancelRequest
+	(*CancelResponse)(nil),     // 25: covey.events.v1.CancelResponse
+	(*ListGroupsRequest)(nil),  // 26: covey.events.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil), // 27: covey.events.v1.ListGroupsResponse
+	(*NamedGroup)(nil),         // 28: covey.events.v1.NamedGroup
+	(*CountGroupRequest)(nil),  // 29: covey.events.v1.CountGroupRequest
+	(*CountGroupResponse)(nil), // 30: covey.events.v1.CountGroupResponse
+	(*HoldingRequest)(nil),     // 31: covey.events.v1.HoldingRequest
+	(*HoldingResponse)(nil),    // 32: covey.events.v1.HoldingResponse
+	(*Held)(nil),               // 33: covey.events.v1.Held
+	(*BlobsRequest)(nil),       // 34: covey.events.v1.BlobsRequest
+	(*BlobsResponse)(nil),      // 35: covey.events.v1.BlobsResponse
+	(*ReferrersRequest)(nil),   // 36: covey.events.v1.ReferrersRequest
+	(*ReferrersResponse)(nil),  // 37: covey.events.v1.ReferrersResponse
+	(*CopyRequest)(nil),        // 38: covey.events.v1.CopyRequest
+	(*CopyResponse)(nil),       // 39: covey.events.v1.CopyResponse
+	nil,                        // 40: covey.events.v1.LeaseRequest.HoldEntry
+	nil,                        // 41: covey.events.v1.LeaseRequest.AheadEntry
+	nil,                        // 42: covey.events.v1.InspectResponse.SizesEntry
+	(*Txn)(nil),                // 43: covey.events.v1.Txn
+	(*Outcome)(nil),            // 44: covey.events.v1.Outcome
+	(*Item)(nil),               // 45: covey.events.v1.Item
+	(*Lease)(nil),              // 46: covey.events.v1.Lease
+	(*Batch)(nil),              // 47: covey.events.v1.Batch
+	(*Record)(nil),             // 48: covey.events.v1.Record
+	(*QueueInfo)(nil),          // 49: covey.events.v1.QueueInfo
+	(*StreamInfo)(nil),         // 50: covey.events.v1.StreamInfo
+	(*Stored)(nil),             // 51: covey.events.v1.Stored
+	(*GroupInfo)(nil),          // 52: covey.events.v1.GroupInfo
+	(*Referrer)(nil),           // 53: covey.events.v1.Referrer
+	(*SurveyRequest)(nil),      // 54: covey.events.v1.SurveyRequest
+	(*SurveyResponse)(nil),     // 55: covey.events.v1.SurveyResponse
 }
 var file_events_eventspb_service_proto_depIdxs = []int32{
-	42, // 0: covey.events.v1.CommitRequest.txns:type_name -> covey.events.v1.Txn
+	43, // 0: covey.events.v1.CommitRequest.txns:type_name -> covey.events.v1.Txn
 	3,  // 1: covey.events.v1.CommitResponse.results:type_name -> covey.events.v1.TxnResult
-	43, // 2: covey.events.v1.TxnResult.outcome:type_name -> covey.events.v1.Outcome
+	44, // 2: covey.events.v1.TxnResult.outcome:type_name -> covey.events.v1.Outcome
 	4,  // 3: covey.events.v1.TxnResult.refusal:type_name -> covey.events.v1.Refusal
 	0,  // 4: covey.events.v1.Refusal.code:type_name -> covey.events.v1.RefusalCode
-	44, // 5: covey.events.v1.Refusal.item:type_name -> covey.events.v1.Item
-	39, // 6: covey.events.v1.LeaseRequest.hold:type_name -> covey.events.v1.LeaseRequest.HoldEntry
-	40, // 7: covey.events.v1.LeaseRequest.ahead:type_name -> covey.events.v1.LeaseRequest.AheadEntry
-	45, // 8: covey.events.v1.LeaseRequest.offers:type_name -> covey.events.v1.Lease
-	46, // 9: covey.events.v1.LeaseResponse.batches:type_name -> covey.events.v1.Batch
-	45, // 10: covey.events.v1.RenewRequest.leases:type_name -> covey.events.v1.Lease
-	45, // 11: covey.events.v1.RenewRequest.vacated:type_name -> covey.events.v1.Lease
-	45, // 12: covey.events.v1.RenewResponse.lost:type_name -> covey.events.v1.Lease
-	45, // 13: covey.events.v1.RenewResponse.cancelled:type_name -> covey.events.v1.Lease
-	47, // 14: covey.events.v1.ReadResponse.records:type_name -> covey.events.v1.Record
+	45, // 5: covey.events.v1.Refusal.item:type_name -> covey.events.v1.Item
+	40, // 6: covey.events.v1.LeaseRequest.hold:type_name -> covey.events.v1.LeaseRequest.HoldEntry
+	41, // 7: covey.events.v1.LeaseRequest.ahead:type_name -> covey.events.v1.LeaseRequest.AheadEntry
+	46, // 8: covey.events.v1.LeaseRequest.offers:type_name -> covey.events.v1.Lease
+	47, // 9: covey.events.v1.LeaseResponse.batches:type_name -> covey.events.v1.Batch
+	46, // 10: covey.events.v1.RenewRequest.leases:type_name -> covey.events.v1.Lease
+	46, // 11: covey.events.v1.RenewRequest.vacated:type_name -> covey.events.v1.Lease
+	46, // 12: covey.events.v1.RenewResponse.lost:type_name -> covey.events.v1.Lease
+	46, // 13: covey.events.v1.RenewResponse.cancelled:type_name -> covey.events.v1.Lease
+	48, // 14: covey.events.v1.ReadResponse.records:type_name -> covey.events.v1.Record
 	14, // 15: covey.events.v1.GetRequest.names:type_name -> covey.events.v1.ItemName
-	44, // 16: covey.events.v1.GetResponse.item:type_name -> covey.events.v1.Item
-	44, // 17: covey.events.v1.GetResponse.items:type_name -> covey.events.v1.Item
-	44, // 18: covey.events.v1.RangeResponse.items:type_name -> covey.events.v1.Item
+	45, // 16: covey.events.v1.GetResponse.item:type_name -> covey.events.v1.Item
+	45, // 17: covey.events.v1.GetResponse.items:type_name -> covey.events.v1.Item
+	45, // 18: covey.events.v1.RangeResponse.items:type_name -> covey.events.v1.Item
 	19, // 19: covey.events.v1.InspectRequest.upcoming:type_name -> covey.events.v1.Upcoming
-	48, // 20: covey.events.v1.InspectResponse.queues:type_name -> covey.events.v1.QueueInfo
-	49, // 21: covey.events.v1.InspectResponse.streams:type_name -> covey.events.v1.StreamInfo
-	41, // 22: covey.events.v1.InspectResponse.sizes:type_name -> covey.events.v1.InspectResponse.SizesEntry
-	50, // 23: covey.events.v1.BrowseResponse.messages:type_name -> covey.events.v1.Stored
-	50, // 24: covey.events.v1.CancelResponse.message:type_name -> covey.events.v1.Stored
-	27, // 25: covey.events.v1.ListGroupsResponse.groups:type_name -> covey.events.v1.NamedGroup
-	51, // 26: covey.events.v1.NamedGroup.info:type_name -> covey.events.v1.GroupInfo
-	51, // 27: covey.events.v1.CountGroupResponse.group:type_name -> covey.events.v1.GroupInfo
-	32, // 28: covey.events.v1.HoldingResponse.held:type_name -> covey.events.v1.Held
-	45, // 29: covey.events.v1.Held.lease:type_name -> covey.events.v1.Lease
-	52, // 30: covey.events.v1.ReferrersResponse.referrers:type_name -> covey.events.v1.Referrer
-	1,  // 31: covey.events.v1.Events.Commit:input_type -> covey.events.v1.CommitRequest
-	5,  // 32: covey.events.v1.Events.Lease:input_type -> covey.events.v1.LeaseRequest
-	7,  // 33: covey.events.v1.Events.Renew:input_type -> covey.events.v1.RenewRequest
-	9,  // 34: covey.events.v1.Events.Read:input_type -> covey.events.v1.ReadRequest
-	11, // 35: covey.events.v1.Events.Get:input_type -> covey.events.v1.GetRequest
-	12, // 36: covey.events.v1.Events.EndTurn:input_type -> covey.events.v1.EndTurnRequest
-	16, // 37: covey.events.v1.Events.Range:input_type -> covey.events.v1.RangeRequest
-	18, // 38: covey.events.v1.Events.Inspect:input_type -> covey.events.v1.InspectRequest
-	21, // 39: covey.events.v1.Events.Browse:input_type -> covey.events.v1.BrowseRequest
-	23, // 40: covey.events.v1.Events.Cancel:input_type -> covey.events.v1.CancelRequest
-	28, // 41: covey.events.v1.Events.CountGroup:input_type -> covey.events.v1.CountGroupRequest
-	25, // 42: covey.events.v1.Events.ListGroups:input_type -> covey.events.v1.ListGroupsRequest
-	53, // 43: covey.events.v1.Events.Survey:input_type -> covey.events.v1.SurveyRequest
-	30, // 44: covey.events.v1.Events.Holding:input_type -> covey.events.v1.HoldingRequest
-	33, // 45: covey.events.v1.Events.Blobs:input_type -> covey.events.v1.BlobsRequest
-	35, // 46: covey.events.v1.Events.Referrers:input_type -> covey.events.v1.ReferrersRequest
-	37, // 47: covey.events.v1.Copies.Copy:input_type -> covey.events.v1.CopyRequest
-	2,  // 48: covey.events.v1.Events.Commit:output_type -> covey.events.v1.CommitResponse
-	6,  // 49: covey.events.v1.Events.Lease:output_type -> covey.events.v1.LeaseResponse
-	8,  // 50: covey.events.v1.Events.Renew:output_type -> covey.events.v1.RenewResponse
-	10, // 51: covey.events.v1.Events.Read:output_type -> covey.events.v1.ReadResponse
-	15, // 52: covey.events.v1.Events.Get:output_type -> covey.events.v1.GetResponse
-	13, // 53: covey.events.v1.Events.EndTurn:output_type -> covey.events.v1.EndTurnResponse
-	17, // 54: covey.events.v1.Events.Range:output_type -> covey.events.v1.RangeResponse
-	20, // 55: covey.events.v1.Events.Inspect:output_type -> covey.events.v1.InspectResponse
-	22, // 56: covey.events.v1.Events.Browse:output_type -> covey.events.v1.BrowseResponse
-	24, // 57: covey.events.v1.Events.Cancel:output_type -> covey.events.v1.CancelResponse
-	29, // 58: covey.events.v1.Events.CountGroup:output_type -> covey.events.v1.CountGroupResponse
-	26, // 59: covey.events.v1.Events.ListGroups:output_type -> covey.events.v1.ListGroupsResponse
-	54, // 60: covey.events.v1.Events.Survey:output_type -> covey.events.v1.SurveyResponse
-	31, // 61: covey.events.v1.Events.Holding:output_type -> covey.events.v1.HoldingResponse
-	34, // 62: covey.events.v1.Events.Blobs:output_type -> covey.events.v1.BlobsResponse
-	36, // 63: covey.events.v1.Events.Referrers:output_type -> covey.events.v1.ReferrersResponse
-	38, // 64: covey.events.v1.Copies.Copy:output_type -> covey.events.v1.CopyResponse
-	48, // [48:65] is the sub-list for method output_type
-	31, // [31:48] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	49, // 20: covey.events.v1.InspectResponse.queues:type_name -> covey.events.v1.QueueInfo
+	50, // 21: covey.events.v1.InspectResponse.streams:type_name -> covey.events.v1.StreamInfo
+	42, // 22: covey.events.v1.InspectResponse.sizes:type_name -> covey.events.v1.InspectResponse.SizesEntry
+	22, // 23: covey.events.v1.BrowseRequest.waiter:type_name -> covey.events.v1.Waiter
+	51, // 24: covey.events.v1.BrowseResponse.messages:type_name -> covey.events.v1.Stored
+	51, // 25: covey.events.v1.CancelResponse.message:type_name -> covey.events.v1.Stored
+	28, // 26: covey.events.v1.ListGroupsResponse.groups:type_name -> covey.events.v1.NamedGroup
+	52, // 27: covey.events.v1.NamedGroup.info:type_name -> covey.events.v1.GroupInfo
+	22, // 28: covey.events.v1.CountGroupRequest.waiter:type_name -> covey.events.v1.Waiter
+	52, // 29: covey.events.v1.CountGroupResponse.group:type_name -> covey.events.v1.GroupInfo
+	33, // 30: covey.events.v1.HoldingResponse.held:type_name -> covey.events.v1.Held
+	46, // 31: covey.events.v1.Held.lease:type_name -> covey.events.v1.Lease
+	53, // 32: covey.events.v1.ReferrersResponse.referrers:type_name -> covey.events.v1.Referrer
+	1,  // 33: covey.events.v1.Events.Commit:input_type -> covey.events.v1.CommitRequest
+	5,  // 34: covey.events.v1.Events.Lease:input_type -> covey.events.v1.LeaseRequest
+	7,  // 35: covey.events.v1.Events.Renew:input_type -> covey.events.v1.RenewRequest
+	9,  // 36: covey.events.v1.Events.Read:input_type -> covey.events.v1.ReadRequest
+	11, // 37: covey.events.v1.Events.Get:input_type -> covey.events.v1.GetRequest
+	12, // 38: covey.events.v1.Events.EndTurn:input_type -> covey.events.v1.EndTurnRequest
+	16, // 39: covey.events.v1.Events.Range:input_type -> covey.events.v1.RangeRequest
+	18, // 40: covey.events.v1.Events.Inspect:input_type -> covey.events.v1.InspectRequest
+	21, // 41: covey.events.v1.Events.Browse:input_type -> covey.events.v1.BrowseRequest
+	24, // 42: covey.events.v1.Events.Cancel:input_type -> covey.events.v1.CancelRequest
+	29, // 43: covey.events.v1.Events.CountGroup:input_type -> covey.events.v1.CountGroupRequest
+	26, // 44: covey.events.v1.Events.ListGroups:input_type -> covey.events.v1.ListGroupsRequest
+	54, // 45: covey.events.v1.Events.Survey:input_type -> covey.events.v1.SurveyRequest
+	31, // 46: covey.events.v1.Events.Holding:input_type -> covey.events.v1.HoldingRequest
+	34, // 47: covey.events.v1.Events.Blobs:input_type -> covey.events.v1.BlobsRequest
+	36, // 48: covey.events.v1.Events.Referrers:input_type -> covey.events.v1.ReferrersRequest
+	38, // 49: covey.events.v1.Copies.Copy:input_type -> covey.events.v1.CopyRequest
+	2,  // 50: covey.events.v1.Events.Commit:output_type -> covey.events.v1.CommitResponse
+	6,  // 51: covey.events.v1.Events.Lease:output_type -> covey.events.v1.LeaseResponse
+	8,  // 52: covey.events.v1.Events.Renew:output_type -> covey.events.v1.RenewResponse
+	10, // 53: covey.events.v1.Events.Read:output_type -> covey.events.v1.ReadResponse
+	15, // 54: covey.events.v1.Events.Get:output_type -> covey.events.v1.GetResponse
+	13, // 55: covey.events.v1.Events.EndTurn:output_type -> covey.events.v1.EndTurnResponse
+	17, // 56: covey.events.v1.Events.Range:output_type -> covey.events.v1.RangeResponse
+	20, // 57: covey.events.v1.Events.Inspect:output_type -> covey.events.v1.InspectResponse
+	23, // 58: covey.events.v1.Events.Browse:output_type -> covey.events.v1.BrowseResponse
+	25, // 59: covey.events.v1.Events.Cancel:output_type -> covey.events.v1.CancelResponse
+	30, // 60: covey.events.v1.Events.CountGroup:output_type -> covey.events.v1.CountGroupResponse
+	27, // 61: covey.events.v1.Events.ListGroups:output_type -> covey.events.v1.ListGroupsResponse
+	55, // 62: covey.events.v1.Events.Survey:output_type -> covey.events.v1.SurveyResponse
+	32, // 63: covey.events.v1.Events.Holding:output_type -> covey.events.v1.HoldingResponse
+	35, // 64: covey.events.v1.Events.Blobs:output_type -> covey.events.v1.BlobsResponse
+	37, // 65: covey.events.v1.Events.Referrers:output_type -> covey.events.v1.ReferrersResponse
+	39, // 66: covey.events.v1.Copies.Copy:output_type -> covey.events.v1.CopyResponse
+	50, // [50:67] is the sub-list for method output_type
+	33, // [33:50] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_events_eventspb_service_proto_init() }
@@ -2884,7 +2985,7 @@ func file_events_eventspb_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_events_eventspb_service_proto_rawDesc), len(file_events_eventspb_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   41,
+			NumMessages:   42,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

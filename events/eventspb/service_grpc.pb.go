@@ -60,7 +60,8 @@ type EventsClient interface {
 	Range(ctx context.Context, in *RangeRequest, opts ...grpc.CallOption) (*RangeResponse, error)
 	Inspect(ctx context.Context, in *InspectRequest, opts ...grpc.CallOption) (*InspectResponse, error)
 	Browse(ctx context.Context, in *BrowseRequest, opts ...grpc.CallOption) (*BrowseResponse, error)
-	// Cancel removes a waiting message, or notifies the node that is processing it.
+	// Cancel removes a waiting message, or notifies the node that is processing it. It serves only
+	// a cluster that still has nodes of 0.3, which know no Purge.cancel.
 	Cancel(ctx context.Context, in *CancelRequest, opts ...grpc.CallOption) (*CancelResponse, error)
 	// CountGroup counts the messages of a group.
 	CountGroup(ctx context.Context, in *CountGroupRequest, opts ...grpc.CallOption) (*CountGroupResponse, error)
@@ -266,7 +267,8 @@ type EventsServer interface {
 	Range(context.Context, *RangeRequest) (*RangeResponse, error)
 	Inspect(context.Context, *InspectRequest) (*InspectResponse, error)
 	Browse(context.Context, *BrowseRequest) (*BrowseResponse, error)
-	// Cancel removes a waiting message, or notifies the node that is processing it.
+	// Cancel removes a waiting message, or notifies the node that is processing it. It serves only
+	// a cluster that still has nodes of 0.3, which know no Purge.cancel.
 	Cancel(context.Context, *CancelRequest) (*CancelResponse, error)
 	// CountGroup counts the messages of a group.
 	CountGroup(context.Context, *CountGroupRequest) (*CountGroupResponse, error)

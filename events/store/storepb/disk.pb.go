@@ -695,7 +695,10 @@ type Header struct {
 	// The last Settle.waited_ms.
 	WaitedMs int64 `protobuf:"varint,20,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`
 	// See Append.parent_id.
-	HasSuccessor  bool `protobuf:"varint,30,opt,name=has_successor,json=hasSuccessor,proto3" json:"has_successor,omitempty"`
+	HasSuccessor bool           `protobuf:"varint,30,opt,name=has_successor,json=hasSuccessor,proto3" json:"has_successor,omitempty"`
+	Mark         *eventspb.Mark `protobuf:"bytes,31,opt,name=mark,proto3" json:"mark,omitempty"`
+	// See Append.uncounted.
+	Uncounted     bool `protobuf:"varint,32,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -884,6 +887,20 @@ func (x *Header) GetHasSuccessor() bool {
 	return false
 }
 
+func (x *Header) GetMark() *eventspb.Mark {
+	if x != nil {
+		return x.Mark
+	}
+	return nil
+}
+
+func (x *Header) GetUncounted() bool {
+	if x != nil {
+		return x.Uncounted
+	}
+	return false
+}
+
 // Group counts the messages of an app that name one group.
 type Group struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -991,10 +1008,12 @@ func (x *Group) GetItems() uint64 {
 
 // Share counts a group's messages in one list.
 type Share struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	List          uint64                 `protobuf:"varint,1,opt,name=list,proto3" json:"list,omitempty"`
-	Dead          bool                   `protobuf:"varint,2,opt,name=dead,proto3" json:"dead,omitempty"`
-	Count         uint64                 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	List  uint64                 `protobuf:"varint,1,opt,name=list,proto3" json:"list,omitempty"`
+	Dead  bool                   `protobuf:"varint,2,opt,name=dead,proto3" json:"dead,omitempty"`
+	Count uint64                 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	// How many of those were appended with Append.uncounted.
+	Uncounted     uint64 `protobuf:"varint,4,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1046,6 +1065,13 @@ func (x *Share) GetDead() bool {
 func (x *Share) GetCount() uint64 {
 	if x != nil {
 		return x.Count
+	}
+	return 0
+}
+
+func (x *Share) GetUncounted() uint64 {
+	if x != nil {
+		return x.Uncounted
 	}
 	return 0
 }
@@ -1213,7 +1239,9 @@ type DedupEntry struct {
 	Seq   uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`
 	Id    string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	// Set for a transaction.
-	Receipts      []*eventspb.Receipt `protobuf:"bytes,3,rep,name=receipts,proto3" json:"receipts,omitempty"`
+	Receipts []*eventspb.Receipt `protobuf:"bytes,3,rep,name=receipts,proto3" json:"receipts,omitempty"`
+	// Set if the entry has overwritten another, whose expiry must not remove it. It is on the replicated clock.
+	DeadlineMs    int64 `protobuf:"varint,4,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1267,6 +1295,13 @@ func (x *DedupEntry) GetReceipts() []*eventspb.Receipt {
 		return x.Receipts
 	}
 	return nil
+}
+
+func (x *DedupEntry) GetDeadlineMs() int64 {
+	if x != nil {
+		return x.DeadlineMs
+	}
+	return 0
 }
 
 // Garbage marks a discarded list, stream or keyspace, which is swept incrementally.
@@ -1395,7 +1430,7 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\x05group\x18\n" +
 	" \x01(\tR\x05group\x125\n" +
 	"\bpriority\x18\v \x01(\x0e2\x19.covey.events.v1.PriorityR\bpriority\x12/\n" +
-	"\x06pieces\x18\xea\x03 \x03(\v2\x16.covey.events.v1.PieceR\x06pieces\"\xe8\x04\n" +
+	"\x06pieces\x18\xea\x03 \x03(\v2\x16.covey.events.v1.PieceR\x06pieces\"\xb1\x05\n" +
 	"\x06Header\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12(\n" +
@@ -1421,7 +1456,9 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\vreplace_key\x18\x13 \x01(\tR\n" +
 	"replaceKey\x12\x1b\n" +
 	"\twaited_ms\x18\x14 \x01(\x03R\bwaitedMs\x12#\n" +
-	"\rhas_successor\x18\x1e \x01(\bR\fhasSuccessor\"\xeb\x01\n" +
+	"\rhas_successor\x18\x1e \x01(\bR\fhasSuccessor\x12)\n" +
+	"\x04mark\x18\x1f \x01(\v2\x15.covey.events.v1.MarkR\x04mark\x12\x1c\n" +
+	"\tuncounted\x18  \x01(\bR\tuncounted\"\xeb\x01\n" +
 	"\x05Group\x12\x14\n" +
 	"\x05scope\x18\x01 \x01(\x04R\x05scope\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12-\n" +
@@ -1431,11 +1468,12 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\tcancelled\x18\x06 \x01(\x04R\tcancelled\x12\x1f\n" +
 	"\vdeadline_ms\x18\a \x01(\x03R\n" +
 	"deadlineMs\x12\x14\n" +
-	"\x05items\x18\b \x01(\x04R\x05items\"E\n" +
+	"\x05items\x18\b \x01(\x04R\x05items\"c\n" +
 	"\x05Share\x12\x12\n" +
 	"\x04list\x18\x01 \x01(\x04R\x04list\x12\x12\n" +
 	"\x04dead\x18\x02 \x01(\bR\x04dead\x12\x14\n" +
-	"\x05count\x18\x03 \x01(\x04R\x05count\":\n" +
+	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x1c\n" +
+	"\tuncounted\x18\x04 \x01(\x04R\tuncounted\":\n" +
 	"\bRefCount\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x12\x18\n" +
 	"\atrimmed\x18\x02 \x01(\bR\atrimmed\"\xf1\x01\n" +
@@ -1447,12 +1485,14 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\x04owns\x18\x05 \x01(\tR\x04owns\x12\x1c\n" +
 	"\tauxiliary\x18\x06 \x01(\bR\tauxiliary\x12\x1c\n" +
 	"\ttransient\x18\a \x01(\bR\ttransient\x12\x14\n" +
-	"\x05group\x18\b \x01(\x04R\x05group\"d\n" +
+	"\x05group\x18\b \x01(\x04R\x05group\"\x85\x01\n" +
 	"\n" +
 	"DedupEntry\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x124\n" +
-	"\breceipts\x18\x03 \x03(\v2\x18.covey.events.v1.ReceiptR\breceipts\"\xe4\x01\n" +
+	"\breceipts\x18\x03 \x03(\v2\x18.covey.events.v1.ReceiptR\breceipts\x12\x1f\n" +
+	"\vdeadline_ms\x18\x04 \x01(\x03R\n" +
+	"deadlineMs\"\xe4\x01\n" +
 	"\aGarbage\x120\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1c.covey.store.v1.Garbage.KindR\x04kind\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\x04R\x04next\x12\x1a\n" +
@@ -1498,9 +1538,10 @@ var file_events_store_storepb_disk_proto_goTypes = []any{
 	(*Garbage)(nil),          // 14: covey.store.v1.Garbage
 	(eventspb.Priority)(0),   // 15: covey.events.v1.Priority
 	(*eventspb.Piece)(nil),   // 16: covey.events.v1.Piece
-	(*eventspb.Item)(nil),    // 17: covey.events.v1.Item
-	(*eventspb.Timer)(nil),   // 18: covey.events.v1.Timer
-	(*eventspb.Receipt)(nil), // 19: covey.events.v1.Receipt
+	(*eventspb.Mark)(nil),    // 17: covey.events.v1.Mark
+	(*eventspb.Item)(nil),    // 18: covey.events.v1.Item
+	(*eventspb.Timer)(nil),   // 19: covey.events.v1.Timer
+	(*eventspb.Receipt)(nil), // 20: covey.events.v1.Receipt
 }
 var file_events_store_storepb_disk_proto_depIdxs = []int32{
 	2,  // 0: covey.store.v1.Queue.waiting:type_name -> covey.store.v1.MessageList
@@ -1508,16 +1549,17 @@ var file_events_store_storepb_disk_proto_depIdxs = []int32{
 	15, // 2: covey.store.v1.Envelope.priority:type_name -> covey.events.v1.Priority
 	16, // 3: covey.store.v1.Envelope.pieces:type_name -> covey.events.v1.Piece
 	15, // 4: covey.store.v1.Header.priority:type_name -> covey.events.v1.Priority
-	10, // 5: covey.store.v1.Group.shares:type_name -> covey.store.v1.Share
-	17, // 6: covey.store.v1.Item.item:type_name -> covey.events.v1.Item
-	18, // 7: covey.store.v1.Item.timer:type_name -> covey.events.v1.Timer
-	19, // 8: covey.store.v1.DedupEntry.receipts:type_name -> covey.events.v1.Receipt
-	0,  // 9: covey.store.v1.Garbage.kind:type_name -> covey.store.v1.Garbage.Kind
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	17, // 5: covey.store.v1.Header.mark:type_name -> covey.events.v1.Mark
+	10, // 6: covey.store.v1.Group.shares:type_name -> covey.store.v1.Share
+	18, // 7: covey.store.v1.Item.item:type_name -> covey.events.v1.Item
+	19, // 8: covey.store.v1.Item.timer:type_name -> covey.events.v1.Timer
+	20, // 9: covey.store.v1.DedupEntry.receipts:type_name -> covey.events.v1.Receipt
+	0,  // 10: covey.store.v1.Garbage.kind:type_name -> covey.store.v1.Garbage.Kind
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_events_store_storepb_disk_proto_init() }
