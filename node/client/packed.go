@@ -13,7 +13,7 @@ import (
 )
 
 // SubmitPacked is [Client.SubmitInvocations] with a body of the type [wire.PackedType], which costs both sides less.
-// A node of release 0.2 refuses that with [ErrInvalid]. An [*Error] that forbids a resend means that nothing is stored.
+// An [*Error] that forbids a resend means that nothing is stored.
 func (c *Client) SubmitPacked(ctx context.Context, app, function string, in wire.Submissions) (*wire.Submitted, error) {
 	body, err := pack(in)
 	if err != nil {
@@ -22,7 +22,7 @@ func (c *Client) SubmitPacked(ctx context.Context, app, function string, in wire
 	req := &request{
 		method: http.MethodPost, path: functionPath(app, function, "submissions"), header: http.Header{"Content-Type": {wire.PackedType}},
 		body: func() (io.Reader, error) { return bytes.NewReader(body), nil }, size: int64(len(body)),
-		idempotent: true, publishes: true, // an older node refuses the repeat of what a newer one has stored
+		idempotent: true, publishes: true, // a refusal of the repeat does not say whether the first attempt was stored
 	}
 	var out wire.Submitted
 	return &out, c.do(ctx, req, func(resp *http.Response) error { return readJSON(resp, &out) })

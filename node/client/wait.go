@@ -54,12 +54,9 @@ func follow[T any](ctx context.Context, c *Client, path string, query url.Values
 // followFrom is follow after an answer, or from the start if last is nil. It outlasts an outage once it has an answer.
 func followFrom[T any](ctx context.Context, c *Client, last *T, path string, query url.Values, goOn func(*T) bool) (*T, error) {
 	wait, pause := firstWait, minPollInterval
-	for polls := false; ; {
+	for {
 		query.Set("wait", wait.String())
-		req := &request{method: http.MethodGet, path: path, idempotent: true, longPoll: true}
-		if !polls {
-			req.path = withQuery(path, query)
-		}
+		req := &request{method: http.MethodGet, path: withQuery(path, query), idempotent: true, longPoll: true}
 		next, began := new(T), time.Now()
 		switch err := c.fetchWith(ctx, req, nil, next); {
 		case ctx.Err() != nil:
@@ -68,11 +65,6 @@ func followFrom[T any](ctx context.Context, c *Client, last *T, path string, que
 			return next, nil
 		case err == nil:
 			last = next
-		case query.Has("response") && refusedWith(err, wire.CodeBadRequest): // a node of an earlier build, during an upgrade
-			query.Del("response")
-			continue
-		case !polls && refusedWith(err, wire.CodeBadRequest): // a still earlier one
-			polls = true
 		case last == nil, !errors.Is(err, ErrUnavailable) && !errors.As(err, new(*UnknownOutcomeError)):
 			return last, err
 		}

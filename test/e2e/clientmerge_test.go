@@ -22,9 +22,8 @@ import (
 // countingProxy stands before a node, as a distant one.
 type countingProxy struct {
 	requests, packed atomic.Int64
-	// isOld makes it refuse packed requests and the parameter response, as an earlier build does.
-	// losesNext drops the answer to the next one.
-	isOld, losesNext atomic.Bool
+	// losesNext drops the answer to the next packed request.
+	losesNext atomic.Bool
 }
 
 func (p *countingProxy) start(t *testing.T, node string) (address string) {
@@ -38,12 +37,6 @@ func (p *countingProxy) start(t *testing.T, node string) (address string) {
 			p.packed.Add(1)
 		} else if r.Method == http.MethodPost {
 			time.Sleep(20 * time.Millisecond) // sleeps as a link would, so that further calls find this one in flight
-		}
-		if isPacked && p.isOld.Load() {
-			r.Header.Set("Content-Type", "application/json")
-		}
-		if p.isOld.Load() {
-			r.URL.RawQuery = strings.ReplaceAll(r.URL.RawQuery, "response=", "unknown=")
 		}
 		if isPacked && p.losesNext.CompareAndSwap(true, false) {
 			pass.ServeHTTP(httptest.NewRecorder(), r)
@@ -95,7 +88,7 @@ func (u sdkUser) submitTogether(n int, call func(i int) (payload, options fields
 
 func testMerging(t *testing.T, c clientCluster) {
 	cases := map[string]func(sdkUser, *countingProxy){
-		"options": mergeOptions, "errors": mergeErrors, "order": mergeOrder, "lost answer": mergeLostAnswer, "older node": mergeOlderNode, "trip": countTrip,
+		"options": mergeOptions, "errors": mergeErrors, "order": mergeOrder, "lost answer": mergeLostAnswer, "trip": countTrip,
 	}
 	for _, name := range outsideClients {
 		for title, test := range cases {
@@ -186,18 +179,6 @@ func mergeLostAnswer(u sdkUser, p *countingProxy) {
 	if p.losesNext.Load() {
 		u.t.Error("no answer was lost")
 	}
-}
-
-func mergeOlderNode(u sdkUser, p *countingProxy) {
-	p.isOld.Store(true)
-	options := fields{"group": u.own("group"), "delay": day}
-	u.submitTogether(40, func(int) (fields, fields) { return nil, options })
-	if p.packed.Load() == 0 {
-		u.t.Error("no request was packed")
-	}
-	must[any](u, op("submit_all", "task", []any{1, 2}).with(options))
-	u.want(op("counts").on("group", u.own("group")), fields{"total": 42})
-	u.want(op("wait", u.submit(fields{"n": 1}, nil)), fields{"n": 1})
 }
 
 func countTrip(u sdkUser, p *countingProxy) {

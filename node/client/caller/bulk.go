@@ -32,7 +32,7 @@ func (e *encoded) size() int {
 }
 
 // SubmitAll is like Submit for many calls, which it stores in their order and with few requests. opts apply to all calls,
-// and those of a call override them. If an input or an option is invalid, it stores nothing. A durable function refuses it.
+// and those of a call override them. If an input or an option is invalid, it stores nothing.
 //
 // It returns a receipt for each call. One without an ID belongs to a call that the cluster has refused, or has not
 // confirmed, and the error says why. A refused call does not stop the others.
@@ -84,19 +84,11 @@ func (r *remote) submitAll(ctx context.Context, calls []encoded, receipts []Rece
 		}
 		return nil, err
 	}
-	in := r.submissions(calls)
-	out, err := r.api.SubmitPacked(ctx, r.app, r.function, in)
-	if refusedWhole(err) { // the node may be of an earlier release
-		out, err = r.api.SubmitInvocations(ctx, r.app, r.function, in)
-	}
-	if err != nil {
-		return nil, translate(err)
-	}
-	return readReceipts(in, out, receipts), nil
+	return r.submitTogether(ctx, calls, receipts)
 }
 
-// submissions returns the request that stores calls.
-func (r *remote) submissions(calls []encoded) wire.Submissions {
+// submitTogether stores calls with one request.
+func (r *remote) submitTogether(ctx context.Context, calls []encoded, receipts []Receipt) (refused []error, err error) {
 	in := wire.Submissions{Key: ulid.Make().String(), Qualifier: r.qualifier, Calls: make([]wire.Submission, len(calls))}
 	for i := range calls {
 		call := &calls[i]
@@ -104,13 +96,11 @@ func (r *remote) submissions(calls []encoded) wire.Submissions {
 			ID: ulid.Make().String(), ContentType: "application/json", Body: call.input, RoutingKey: call.key, CallOptions: call.async.CallOptions(),
 		}
 	}
-	return in
-}
-
-// refusedWhole reports whether a node has stored none of a request's calls, although it might take them in another form.
-func refusedWhole(err error) bool {
-	answer, ok := errors.AsType[*client.Error](err)
-	return ok && !errors.As(err, new(*client.UnknownOutcomeError)) && (errors.Is(answer, ErrInvalid) || answer.Code == wire.CodeLimit)
+	out, err := r.api.SubmitPacked(ctx, r.app, r.function, in)
+	if err != nil {
+		return nil, translate(err)
+	}
+	return readReceipts(in, out, receipts), nil
 }
 
 // readReceipts sets the receipts of a request's calls. refused is nil, or has the reason for refusing each.

@@ -89,25 +89,17 @@ func TestWaitDoesNotTakeTheStartOfAnExecutionForItsOutput(t *testing.T) {
 	}
 }
 
-func TestWaitHoldsOneRequestAndPollsOnlyAnEarlierBuild(t *testing.T) {
-	for earlier, most := range map[bool]int{false: 8, true: 50} {
-		synctest.Test(t, func(t *testing.T) {
-			end, requests := time.Now().Add(50*time.Second), 0
-			f := functionOn(t, func(w http.ResponseWriter, r *http.Request) {
-				requests++
-				wait, _ := time.ParseDuration(r.URL.Query().Get("wait"))
-				if earlier && wait > 0 {
-					w.Header().Set("Content-Type", "application/problem+json")
-					w.WriteHeader(http.StatusBadRequest)
-					_ = json.NewEncoder(w).Encode(wire.Problem{Code: wire.CodeBadRequest, Resend: wire.ResendNo})
-					return
-				}
-				<-time.After(min(wait, time.Until(end)))
-				_ = json.NewEncoder(w).Encode(wire.Invocation{Status: map[bool]string{true: "running", false: "cancelled"}[time.Now().Before(end)]})
-			})
-			if _, err := f.Wait(t.Context(), "id"); !errors.Is(err, ErrCancelled) || requests > most || !earlier && !time.Now().Equal(end) {
-				t.Errorf("with an earlier build %v: %v after %d requests, %v after the end", earlier, err, requests, time.Since(end))
-			}
+func TestWaitHoldsOneRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		end, requests := time.Now().Add(50*time.Second), 0
+		f := functionOn(t, func(w http.ResponseWriter, r *http.Request) {
+			requests++
+			wait, _ := time.ParseDuration(r.URL.Query().Get("wait"))
+			<-time.After(min(wait, time.Until(end)))
+			_ = json.NewEncoder(w).Encode(wire.Invocation{Status: map[bool]string{true: "running", false: "cancelled"}[time.Now().Before(end)]})
 		})
-	}
+		if _, err := f.Wait(t.Context(), "id"); !errors.Is(err, ErrCancelled) || requests > 8 || !time.Now().Equal(end) {
+			t.Errorf("%v after %d requests, %v after the end", err, requests, time.Since(end))
+		}
+	})
 }

@@ -10,13 +10,8 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-const (
-	// linger is the longest that a submission waits for the request before it, which may be far away or stuck.
-	linger = 5 * time.Millisecond
-	// unmergedFor is how long a function's calls go alone after a node has refused them together. It may be
-	// of an earlier release, or the function may be durable.
-	unmergedFor = 10 * time.Second
-)
+// linger is the longest that a submission waits for the request before it, which may be far away or stuck.
+const linger = 5 * time.Millisecond
 
 // merger lets the submissions that arrive during a request to their function share the next one.
 // See docs/adr/0150-merged-submissions.md. Its zero value is ready.
@@ -24,8 +19,6 @@ type merger struct {
 	mu sync.Mutex // guards these fields, and those of each line and batch until that is sent
 	// lines has the functions with a request in flight.
 	lines map[target]*line
-	// refused has when a node last refused a function's merged calls.
-	refused map[target]time.Time
 }
 
 // line is the submissions of one function.
@@ -61,10 +54,6 @@ func (r *remote) submit(ctx context.Context, input []byte, o options) (Receipt, 
 		return r.submitAlone(ctx, input, o)
 	}
 	m.mu.Lock()
-	if m.unmergedLocked(r.target) {
-		m.mu.Unlock()
-		return r.submitAlone(ctx, input, o)
-	}
 	l := m.lines[r.target]
 	if l == nil {
 		l = m.openLocked(r.target)
@@ -80,10 +69,8 @@ func (r *remote) submit(ctx context.Context, input []byte, o options) (Receipt, 
 		return Receipt{}, m.leave(b, call, context.Cause(ctx))
 	}
 	switch {
-	case refusedWhole(b.err):
-		return r.submitAlone(ctx, input, o)
 	case b.err != nil:
-		return Receipt{}, translate(b.err)
+		return Receipt{}, b.err
 	case call.receipt.Duplicate:
 		if first, err := r.status(ctx, call.receipt.ID); err == nil { // the call is accepted either way
 			call.receipt.Status = first.Status
@@ -92,18 +79,9 @@ func (r *remote) submit(ctx context.Context, input []byte, o options) (Receipt, 
 	return call.receipt, call.refused
 }
 
-func (m *merger) unmergedLocked(t target) bool {
-	when, found := m.refused[t]
-	if found && time.Since(when) >= unmergedFor {
-		delete(m.refused, t)
-		return false
-	}
-	return found
-}
-
 func (m *merger) openLocked(t target) *line {
 	if m.lines == nil {
-		m.lines, m.refused = map[target]*line{}, map[target]time.Time{}
+		m.lines = map[target]*line{}
 	}
 	m.lines[t] = new(line)
 	return m.lines[t]
@@ -173,18 +151,10 @@ func (r *remote) store(ctx context.Context, b *batch) {
 	for i, call := range b.members {
 		calls[i] = call.encoded
 	}
-	in := r.submissions(calls)
-	out, err := r.api.SubmitPacked(ctx, r.app, r.function, in)
-	if refusedWhole(err) {
-		r.merger.mu.Lock()
-		r.merger.refused[r.target] = time.Now()
-		r.merger.mu.Unlock()
-	}
-	if b.err = err; err != nil {
-		return
-	}
 	receipts := make([]Receipt, len(calls))
-	for i, why := range readReceipts(in, out, receipts) {
+	refused, err := r.submitTogether(ctx, calls, receipts)
+	b.err = err
+	for i, why := range refused {
 		b.members[i].refused = why
 	}
 	for i, call := range b.members {

@@ -159,21 +159,7 @@ func TestACallerWhoGivesUpLeavesTheOthersAlone(t *testing.T) {
 	})
 }
 
-func TestCallsGoAloneForAWhileAfterANodeHasRefusedThemTogether(t *testing.T) {
-	inFakeTime(t, func(t *testing.T) {
-		n := &slowNode{takes: time.Millisecond, merged: func(w http.ResponseWriter, _ wire.Submissions) { refuse(w, wire.CodeBadRequest, wire.ResendNo) }}
-		f := functionOn(t, n.serve)
-		for round, want := range []int{4, 3, 4} {
-			n.requests = nil
-			if err := errors.Join(together(f, 3, plainly)...); err != nil || len(n.requests) != want {
-				t.Errorf("round %d: the requests are %v: %v", round, n.requests, err)
-			}
-			time.Sleep(unmergedFor * 2 / 3)
-		}
-	})
-}
-
-func TestMergedCallsAreNotSentAloneOnceTheyMayBeStored(t *testing.T) {
+func TestARefusedRepeatLeavesTheOutcomeOfMergedCallsUnknown(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		var keys []string
 		n := &slowNode{takes: time.Millisecond, merged: func(w http.ResponseWriter, in wire.Submissions) {

@@ -123,16 +123,6 @@ function submission(body, contentType, options) {
  */
 const pack = (head, payloads) => Buffer.concat([Buffer.from(`${JSON.stringify(head)}\n`), ...payloads]);
 
-/**
- * Returns the first line of a packed request, and each call's payload.
- * @type {(body: Buffer) => [Fields, Buffer[]]}
- */
-function unpack(body) {
-	let at = body.indexOf('\n') + 1;
-	const head = JSON.parse(body.toString('utf8', 0, at));
-	return [head, /** @type {Fields[]} */ (head.calls).map(({ size }) => body.subarray(at, at += size))];
-}
-
 /** @type {(via: Via, id: string, options?: Options) => Promise<Fields>} */
 async function status(via, id, { app } = {}) {
 	return statusOf(await askJSON(via, 'status', id, nothing, [['covey-app', app]]));
@@ -342,5 +332,5 @@ function statusError(code, body) {
 
 module.exports = {
 	Group, Selection, cancel, checkAttributes, functionError, maxBody, maxBytes, maxCalls, newFunction, pack, packedType, platformError, status,
-	statusError, submission, submitAll, unpack, wait,
+	statusError, submission, submitAll, wait,
 };

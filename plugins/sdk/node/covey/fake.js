@@ -1,7 +1,7 @@
 // fakeCluster, which index.d.ts documents.
 'use strict';
 
-const { checkAttributes, platformError, unpack } = require('./calls.js');
+const { checkAttributes, platformError } = require('./calls.js');
 const { Context } = require('./context.js');
 const { CoveyError } = require('./errors.js');
 const { decode, encode } = require('./invoke.js');
@@ -69,7 +69,7 @@ class FakeCluster {
 		case 'send':
 			return withID(this.#accept(op, target, request).id);
 		case 'submit-all':
-			return withJSON(this.#submitAll(target, ...unpack(request.body)));
+			return withJSON(this.#submitAll(target, request.body));
 		case 'progress':
 			return this.#progress(context, request.body);
 		case 'status':
@@ -154,9 +154,12 @@ class FakeCluster {
 		return call;
 	}
 
-	/** @type {(target: string, together: Fields, payloads: Buffer[]) => Fields} */
-	#submitAll(target, { attributes, calls }, payloads) {
+	/** @type {(target: string, packed: Buffer) => Fields} */
+	#submitAll(target, packed) {
 		this.#need('submit', target);
+		let at = packed.indexOf('\n') + 1;
+		const { attributes, calls } = JSON.parse(packed.toString('utf8', 0, at));
+		const payloads = /** @type {Fields[]} */ (calls).map(({ size }) => packed.subarray(at, at += size));
 		/** @type {Fields[]} */
 		const refused = [];
 		const ids = /** @type {Fields[]} */ (calls).map(({ content_type: contentType, order_key: key, delay_ms: delay, group, priority, dedup, replace }, i) => {

@@ -16,16 +16,8 @@ const { CoveyError } = require('./errors.js');
 
 // The longest that a submission waits for the request before it, which may be far away or stuck.
 const lingerMs = 5;
-// How long a function's calls go alone after a node has refused them together. It may be of an earlier release, or the function may be durable.
-const unmergedMs = 10_000;
 // About what a call takes in its request's transaction, besides its payload and its options.
 const fieldBytes = 512;
-
-/**
- * Reports whether a node has stored none of a request's calls, although it might take them in another form.
- * @param {unknown} err
- */
-const refusedWhole = (err) => err instanceof CoveyError && ['InvalidRequest', 'TooLarge', 'QuotaExceeded'].includes(err.type);
 
 /** The submissions to one cluster. */
 class Merger {
@@ -66,7 +58,6 @@ class Line {
 	#isScheduled = false;
 	/** @type {NodeJS.Timeout | undefined} */
 	#timer;
-	#unmergedUntil = 0;
 
 	/** @param {() => void} forget Is called once the line is idle. */
 	constructor(forget) {
@@ -92,11 +83,10 @@ class Line {
 
 	/** @param {boolean} all Also sends the calls that do not fill a request. */
 	#flush(all) {
-		const merges = performance.now() >= this.#unmergedUntil;
 		let first = 0;
 		while (first < this.#waiting.length) {
-			const end = this.#endOfRequest(first, merges ? maxCalls : 1);
-			const mayGrow = merges && end === this.#waiting.length && this.#waiting[first].cost < maxBytes;
+			const end = this.#endOfRequest(first);
+			const mayGrow = end === this.#waiting.length && this.#waiting[first].cost < maxBytes;
 			if (end === first || (mayGrow && !all)) {
 				break;
 			}
@@ -110,15 +100,15 @@ class Line {
 			clearTimeout(this.#timer);
 			this.#timer = undefined;
 		}
-		if (merges && this.#inFlight === 0 && !this.#isScheduled) {
+		if (this.#inFlight === 0 && !this.#isScheduled) {
 			this.#forget();
 		}
 	}
 
-	/** @type {(first: number, limit: number) => number} */
-	#endOfRequest(first, limit) {
+	/** @type {(first: number) => number} */
+	#endOfRequest(first) {
 		let end = first;
-		for (let bytes = 0; end < this.#waiting.length && end - first < limit; end++) {
+		for (let bytes = 0; end < this.#waiting.length && end - first < maxCalls; end++) {
 			const { cost, keys } = this.#waiting[end];
 			bytes += cost;
 			if ((end > first && bytes > maxBytes) || keys.some((key) => this.#held.has(key))) {
@@ -141,12 +131,7 @@ class Line {
 			const outcomes = calls.length === 1 ? [await operation.submitAlone()] : await operation.submitTogether(calls.map((call) => call.operation));
 			outcomes.forEach((outcome, i) => typeof outcome === 'string' ? calls[i].resolve(outcome) : calls[i].reject(outcome));
 		} catch (err) {
-			if (calls.length > 1 && refusedWhole(err)) {
-				this.#unmergedUntil = performance.now() + unmergedMs;
-				this.#waiting.unshift(...calls);
-			} else {
-				calls.forEach((call, i) => call.reject(i > 0 && err instanceof CoveyError ? new CoveyError(err.type, err.message, { ...err }) : err));
-			}
+			calls.forEach((call, i) => call.reject(i > 0 && err instanceof CoveyError ? new CoveyError(err.type, err.message, { ...err }) : err));
 		}
 		keys.forEach((key) => this.#held.delete(key));
 		this.#inFlight--;
@@ -157,4 +142,4 @@ class Line {
 	}
 }
 
-module.exports = { Merger, refusedWhole };
+module.exports = { Merger };

@@ -1,8 +1,8 @@
 // Serves the SDK's operations outside a function, by turning each into a request to the HTTP API.
 'use strict';
 
-const { checkAttributes, pack, packedType, platformError, statusError, submission, unpack } = require('./calls.js');
-const { Merger, refusedWhole } = require('./merge.js');
+const { checkAttributes, pack, packedType, platformError, statusError, submission } = require('./calls.js');
+const { Merger } = require('./merge.js');
 const { find } = require('./settings.js');
 const { Transport, errorOf, newID, newIDs, quick, slow } = require('./transport.js');
 
@@ -59,6 +59,9 @@ class Remote {
 		}
 		// The caller may change its buffer while a request still has it, as an upload does.
 		const operation = new Operation(this.#cluster.transport, this.#given.app || process.env.COVEY_APP || 'default', target, Buffer.from(body), extras);
+		if ((op === 'submit' || op === 'invoke') && !headerValue.test(operation.contentType)) { // A node would refuse all calls of a shared request.
+			throw platformError('InvalidRequest', `${JSON.stringify(operation.contentType)} is not a content type`);
+		}
 		if (op !== 'submit') {
 			return operation.run(op);
 		}
@@ -109,12 +112,14 @@ class Operation {
 		switch (op) {
 		case 'invoke':
 			return this.invoke();
-		case 'submit-all':
-			return withJSON(await this.submitAll(...unpack(this.body)));
+		case 'submit-all': {
+			const end = this.body.indexOf('\n');
+			return withJSON(await this.store(JSON.parse(this.body.toString('utf8', 0, end)), [this.body.subarray(end + 1)]));
+		}
 		case 'send':
 			return withID(await this.send());
 		case 'status':
-			return this.status();
+			return this.watch('invocations', { response: Number(this.options['covey-wait']) > 0 });
 		case 'group':
 			return this.watch('groups', {});
 		case 'result':
@@ -163,9 +168,6 @@ class Operation {
 
 	/** @type {(headers: Record<string, string>, how: Pick<Request, 'repeat' | 'seconds' | 'lane'>) => Promise<import('./endpoint.js').Response>} */
 	call(headers, how) {
-		if (!headerValue.test(this.contentType)) {
-			throw platformError('InvalidRequest', `${JSON.stringify(this.contentType)} is not a content type`);
-		}
 		const [name, qualifier] = cut(this.target, ':');
 		const path = this.path(['functions', this.name(name), 'invocations'], { qualifier });
 		return this.perform({ method: 'POST', path, headers: { ...headers, ...this.contentType && { 'Content-Type': this.contentType } }, body: this.body, ...how });
@@ -211,44 +213,24 @@ class Operation {
 			const call = submission(body, contentType, options);
 			return attributes === none ? call : { ...call, attributes };
 		});
-		const { ids, refused = [] } = await this.submitPacked({ calls }, operations.map(({ body }) => body));
+		const { ids, refused = [] } = await this.store({ calls }, operations.map(({ body }) => body));
 		let next = 0; // The refusals are in the order of the calls.
 		return /** @type {string[]} */ (ids).map((id) => id || errorOf({ code: refused[next].code, detail: refused[next++].reason, resend: 'no' }));
 	}
 
-	/** @type {(head: Fields, payloads: Buffer[]) => Promise<Fields>} */
-	async submitAll(head, payloads) {
-		try {
-			return await this.submitPacked(head, payloads);
-		} catch (err) {
-			if (!refusedWhole(err)) {
-				throw err;
-			}
-		}
-		// The node may be of an earlier release.
-		const calls = payloads.map((body, i) => ({ ...head.calls[i], size: undefined, body: body.toString('base64') }));
-		return this.store({ ...head, calls }, 'application/json', (request) => Buffer.from(JSON.stringify(request)));
-	}
-
-	/** @type {(head: Fields, payloads: Buffer[]) => Promise<Fields>} */
-	submitPacked(head, payloads) {
-		return this.store(head, packedType, (request) => pack(request, payloads));
-	}
-
 	/**
 	 * Gives a request's calls their IDs, and adds those to the answer, with "" for a refused call.
-	 * @type {(request: Fields, contentType: string, encode: (request: Fields) => Buffer) => Promise<Fields>}
+	 * @type {(request: Fields, payloads: Buffer[]) => Promise<Fields>}
 	 */
-	async store(request, contentType, encode) {
+	async store(request, payloads) {
 		const [name, qualifier] = cut(this.target, ':');
 		const path = this.path(['functions', this.name(name), 'submissions']);
 		const ids = newIDs(request.calls.length);
 		ids.forEach((id, i) => {
 			request.calls[i].id = id;
 		});
-		const body = encode({ ...request, key: newID(), qualifier });
-		// An older node refuses the repeat of what a newer one has stored.
-		const response = await this.perform({ method: 'POST', path, headers: { 'Content-Type': contentType }, body, repeat: 'publishes' });
+		const body = pack({ ...request, key: newID(), qualifier }, payloads);
+		const response = await this.perform({ method: 'POST', path, headers: { 'Content-Type': packedType }, body, repeat: 'publishes' });
 		const answer = JSON.parse(response.body.toString());
 		const changed = new Map([...answer.refused ?? [], ...answer.duplicates ?? []].map((call) => [call.id, call.original ?? '']));
 		return { ...answer, ids: changed.size === 0 ? ids : ids.map((id) => changed.get(id) ?? id) };
@@ -260,18 +242,6 @@ class Operation {
 		const { order_key: key, ...rest } = submission(this.body, this.contentType, this.options);
 		const events = [{ ...rest, size: undefined, bytes: this.body.toString('base64'), key, attributes: this.attributes }];
 		return (await this.post(['sources', kind, this.name(name), 'events', 'batch'], { events }, { repeat: 'publishes' })).items[0].id;
-	}
-
-	/** @returns {Promise<Reply>} */
-	async status() {
-		try {
-			return await this.watch('invocations', { response: Number(this.options['covey-wait']) > 0 });
-		} catch (err) {
-			if (!refusedWhole(err)) {
-				throw err;
-			}
-		}
-		return this.watch('invocations', {}); // The node may be of an earlier build.
 	}
 
 	/** @type {(collection: string, query: Fields) => Promise<Reply>} */

@@ -323,16 +323,6 @@ def pack(head: Fields, payloads: Iterable[bytes]) -> bytes:
     return b"".join([json.dumps(head, separators=(",", ":")).encode(), b"\n", *payloads])
 
 
-def unpack(body: bytes) -> tuple[Fields, list[bytes]]:
-    """Return the first line of a packed request, and each call's payload."""
-    at = body.index(b"\n") + 1
-    head, payloads = json.loads(body[:at]), []
-    for call in head["calls"]:
-        payloads.append(body[at : at + call["size"]])
-        at += call["size"]
-    return head, payloads
-
-
 def _batches(calls: list[_Submission]) -> Iterator[list[_Submission]]:
     """Split calls into requests, in order. A large call is alone in its list."""
     batch: list[_Submission] = []

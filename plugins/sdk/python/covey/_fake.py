@@ -17,7 +17,7 @@ from datetime import datetime, timezone
 from typing import Any
 
 from . import _host
-from ._calls import check_attributes, unpack
+from ._calls import check_attributes
 from ._context import Context, _current
 from ._errors import Error, NotFound
 from ._host import Reply, encode
@@ -183,9 +183,10 @@ class Cluster:
         self._need("submit", target)
         names = {"order_key": "key", "delay_ms": "delay"}
         ids, refused = [], []
-        together, payloads = unpack(request)
-        for fields, body in zip(together["calls"], payloads):
-            del fields["size"]
+        payloads = io.BytesIO(request)
+        together = json.loads(payloads.readline())
+        for fields in together["calls"]:
+            body = payloads.read(fields.pop("size"))
             content_type = fields.pop("content_type")
             options = {**together["attributes"], **{"covey-" + names.get(name, name): value for name, value in fields.items()}}
             try:

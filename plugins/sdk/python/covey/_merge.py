@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import copy
-import time
 from collections import deque
 from collections.abc import Callable, Hashable, Sequence
 from concurrent.futures import Future, InvalidStateError
@@ -18,8 +17,6 @@ from ._http import background
 
 # In seconds: the longest that a submission waits for the request before it, which may be far away or stuck.
 _LINGER = 0.005
-# How long a function's calls go alone after a node has refused them together. It may be of an earlier release, or the function may be durable.
-_UNMERGED = 10.0
 # About what a call takes in its request's transaction, besides its payload and its options.
 _FIELD_BYTES = 512
 
@@ -31,11 +28,6 @@ class Operation(Protocol):
     async def submit_alone(self) -> str: ...
 
     async def submit_together(self, operations: Sequence[Any]) -> list[str | Error]: ...
-
-
-def refused_whole(err: BaseException) -> bool:
-    """Report whether a node has stored none of a request's calls, although it might take them in another form."""
-    return isinstance(err, Error) and err.type in ("InvalidRequest", "TooLarge", "QuotaExceeded")
 
 
 def merger() -> Merger:
@@ -108,14 +100,12 @@ class _Line:
         self._requests: set[asyncio.Task[None]] = set()
         self._latest: asyncio.Task[None] | None = None  # the request for which further calls wait
         self._timer: asyncio.TimerHandle | None = None
-        self._unmerged_until = 0.0
 
     def flush(self, is_late: bool = False) -> None:
         """Send the calls that fill a request, and the others too unless they can wait for the latest one."""
-        merges = time.monotonic() >= self._unmerged_until
         sends_all = is_late or self._latest is None
-        while count := self._next_request(MAX_CALLS if merges else 1):
-            may_grow = merges and count == len(self.waiting) and self.waiting[0].cost < MAX_BYTES
+        while count := self._next_request():
+            may_grow = count == len(self.waiting) and self.waiting[0].cost < MAX_BYTES
             if may_grow and not sends_all:
                 break
             calls = [self.waiting.popleft() for _ in range(count)]
@@ -126,14 +116,14 @@ class _Line:
         elif self._timer:
             self._timer.cancel()
             self._timer = None
-        if merges and not self._requests:
+        if not self._requests:
             self._forget()
 
-    def _next_request(self, limit: int) -> int:
+    def _next_request(self) -> int:
         size = 0
         for count, call in enumerate(self.waiting):
             size += call.cost
-            if count == limit or count and size > MAX_BYTES or not self._held.isdisjoint(call.keys):
+            if count == MAX_CALLS or count and size > MAX_BYTES or not self._held.isdisjoint(call.keys):
                 return count
         return len(self.waiting)
 
@@ -166,10 +156,6 @@ class _Line:
         try:
             outcomes = [await first.submit_alone()] if len(calls) == 1 else await first.submit_together([call.operation for call in calls])
         except Exception as err:
-            if len(calls) > 1 and refused_whole(err):
-                self._unmerged_until = time.monotonic() + _UNMERGED
-                self.waiting.extendleft(reversed(calls))
-                return
             outcomes = [copy.copy(err) if n and isinstance(err, Error) else err for n in range(len(calls))]
         for call, outcome in zip(calls, outcomes):
             call.end(outcome)

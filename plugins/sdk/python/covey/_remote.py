@@ -13,11 +13,11 @@ from typing import Any
 from urllib.parse import parse_qsl, quote, urlencode
 
 from . import _settings
-from ._calls import PACKED_TYPE, check_attributes, pack, status_error, submission, unpack
+from ._calls import PACKED_TYPE, check_attributes, pack, status_error, submission
 from ._errors import Error, Timeout
 from ._host import Reply
 from ._http import CONFIRM_ABOVE, background
-from ._merge import merger, refused_whole
+from ._merge import merger
 from ._transport import QUICK, SLOW, Request, Transport, error_of, new_id, new_ids
 
 Options = Sequence[tuple[str, str]]
@@ -154,27 +154,17 @@ class _Operation:
         return [id_ or next(errors) for id_ in answer["ids"]]
 
     async def _submit_all(self) -> Reply:
-        request, payloads = unpack(self.body)
-        try:
-            answer = await self._store(request, payloads)
-        except Error as err:
-            if not refused_whole(err):
-                raise
-            for call, payload in zip(request["calls"], payloads):  # The node may be of an earlier release.
-                del call["size"]
-                call["body"] = b64encode(payload).decode()
-            answer = await self._store(request, None)
-        return Reply(json.dumps(answer).encode())
+        head, _, payloads = self.body.partition(b"\n")
+        return Reply(json.dumps(await self._store(json.loads(head), [payloads])).encode())
 
-    async def _store(self, request: dict[str, Any], payloads: list[bytes] | None) -> Any:
-        """Give a request's calls their ids, and add those to the answer, with "" for a refused call. Without payloads, it is not packed."""
+    async def _store(self, request: dict[str, Any], payloads: list[bytes]) -> Any:
+        """Give a request's calls their ids, and add those to the answer, with "" for a refused call."""
         name, qualifier = self._function()
         ids = new_ids(len(request["calls"]))
         for call, id_ in zip(request["calls"], ids):
             call["id"] = id_
-        headers = {"Content-Type": "application/json" if payloads is None else PACKED_TYPE}
-        body = pack({**request, "key": new_id(), "qualifier": qualifier}, payloads or ())
-        # An older node refuses the repeat of what a newer one has stored.
+        headers = {"Content-Type": PACKED_TYPE}
+        body = pack({**request, "key": new_id(), "qualifier": qualifier}, payloads)
         answer = json.loads((await self._perform(Request("POST", self._path("functions", name, "submissions"), body, headers, "publishes"))).body)
         changed = {call["id"]: call.get("original", "") for call in answer.get("refused", []) + answer.get("duplicates", [])}
         return {**answer, "ids": [changed.get(id_, id_) for id_ in ids]}
@@ -193,12 +183,7 @@ class _Operation:
         return Reply((await self._perform(Request("GET", path, seconds=QUICK + wait // 1000, lane="wait" if wait else "quick"))).body)
 
     async def _status(self) -> Reply:
-        try:
-            return await self._watch("invocations", response="true")
-        except Error as err:
-            if err.type != "InvalidRequest":
-                raise
-        return await self._watch("invocations")  # The node may be of an earlier build.
+        return await self._watch("invocations", response="true")
 
     async def _group(self) -> Reply:
         return await self._watch("groups")
