@@ -40,7 +40,7 @@ func Fake[In, Out any](handler func(context.Context, In) (Out, error)) *Function
 type FakeCall[In any] struct {
 	ID    string
 	Input In
-	// Key is that of [WithKey], and Dedup that of [WithDedup].
+	// Key is that of [WithRoutingKey], and Dedup that of [WithDedup].
 	Key, OrderKey, Dedup, Group string
 	Priority                    Priority
 	Delay                       time.Duration

@@ -55,7 +55,7 @@ func (f *Function[In, Out]) Invoke(ctx context.Context, in In, opts ...Option) (
 		return out, f.wrap("invoke", err)
 	}
 	if o.async != (client.AsyncOptions{}) {
-		return out, f.wrap("invoke", fmt.Errorf("%w: all options but WithKey apply only to Submit", ErrInvalid))
+		return out, f.wrap("invoke", fmt.Errorf("%w: all options but WithRoutingKey apply only to Submit", ErrInvalid))
 	}
 	out, err = decode[Out](f.backend.invoke(ctx, input, o))
 	return out, f.wrap("invoke", err)

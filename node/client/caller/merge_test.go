@@ -130,10 +130,10 @@ func TestAMergedCallHasTheKeysThatItWouldHaveAlone(t *testing.T) {
 			_, _ = io.WriteString(w, "{}")
 		}}
 		f, calls := functionOn(t, n.serve), []Submission[int]{{Input: 1}}
-		if _, err := f.SubmitAll(t.Context(), calls, WithDedup("order 7 "), WithKey("\tann")); err != nil || got.Dedup != "order 7" || got.RoutingKey != "ann" {
+		if _, err := f.SubmitAll(t.Context(), calls, WithDedup("order 7 "), WithRoutingKey("\tann")); err != nil || got.Dedup != "order 7" || got.RoutingKey != "ann" {
 			t.Errorf("got %+v: %v", got, err)
 		}
-		for _, option := range []Option{WithDedup("a\nb"), WithKey("a\nb")} {
+		for _, option := range []Option{WithDedup("a\nb"), WithRoutingKey("a\nb")} {
 			_, alone := f.Submit(t.Context(), 1, option)
 			_, merged := f.SubmitAll(t.Context(), calls, option)
 			if !errors.Is(alone, ErrInvalid) || !errors.Is(merged, ErrInvalid) {

@@ -19,7 +19,7 @@ const (
 	Low    Priority = wire.PriorityLow
 )
 
-// Option changes a call or a message. Only [WithKey] applies to Invoke.
+// Option changes a call or a message. Only [WithRoutingKey] applies to Invoke.
 type Option func(*options)
 
 type options struct {
@@ -65,9 +65,9 @@ func WithDedup(id string) Option { return func(o *options) { o.async.Key = id } 
 // added. Together with [WithDelay], that is a debounce.
 func WithReplace() Option { return func(o *options) { o.async.Replace = true } }
 
-// WithKey sends calls with the same key to the same version of a canary and, if the function has affinity, to the same node.
-// It does not order them; see [WithOrderKey].
-func WithKey(key string) Option { return func(o *options) { o.key = key } }
+// WithRoutingKey sends calls with the same key to the same version of a canary and, if the function has affinity,
+// to the same node. It does not order them; see [WithOrderKey].
+func WithRoutingKey(key string) Option { return func(o *options) { o.key = key } }
 
 // WithOrderKey makes the submitted calls or messages with the same key run one at a time, in order.
 func WithOrderKey(key string) Option { return func(o *options) { o.async.OrderKey = key } }

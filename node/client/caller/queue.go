@@ -28,8 +28,8 @@ func newSource[T any](c *Client, kind, name string) *Source[T] {
 	return s
 }
 
-// Send returns a message's ID once a majority of the voters has stored it. Both [WithKey] and [WithOrderKey] keep
-// messages in order. A delay, a group, a priority and [WithReplace] need a queue.
+// Send returns a message's ID once a majority of the voters has stored it. A message has only one key, so
+// [WithRoutingKey] orders messages as [WithOrderKey] does. A delay, a group, a priority and [WithReplace] need a queue.
 func (s *Source[T]) Send(ctx context.Context, value T, opts ...Option) (id string, _ error) {
 	body, o, err := encode(value, opts)
 	if err != nil {
