@@ -4098,7 +4098,7 @@ components:
           type: string
       type: object
     Affected:
-      description: Affected is the number of calls that a request has cancelled or redriven.
+      description: Affected is the number of calls that a request has cancelled, redriven or deleted.
       properties: {affected: {type: integer}}
       required: [affected]
       type: object
@@ -5366,6 +5366,9 @@ components:
         bytes:
           description: '`http_status`, `content_type` and `bytes` describe the result, which is fetched separately.'
           type: integer
+        cancelling:
+          description: '`cancelling` means that the call has been cancelled, and ends as "cancelled" once its handler has stopped.'
+          type: boolean
         content_type:
           description: '`http_status`, `content_type` and `bytes` describe the result, which is fetched separately.'
           type: string
@@ -5422,7 +5425,7 @@ components:
           description: '`reason` says why the last attempt failed, or why its response was not kept.'
           type: string
         replaced_by:
-          description: '`replaced_by` is the `id` of the call that has taken this one''s place, which is then cancelled.'
+          description: '`replaced_by` is the `id` of the call that has taken this one''s place. A running call then gets no further attempt.'
           type: string
         response:
           contentEncoding: base64
@@ -5439,6 +5442,10 @@ components:
           description: '`version` is the version of the last attempt, or 0 before the first.'
           minimum: 0
           type: integer
+        wait_reason:
+          description: '`wait_reason` says why a waiting call is not due yet: its sender has delayed it, or its last attempt has failed.'
+          enum: [delayed, retrying]
+          type: string
       required: [id, app, function, status, attempts, accepted]
       type: object
     FoundInvocations:
@@ -6007,7 +6014,7 @@ components:
       required: [artifacts]
       type: object
     Invocation:
-      description: Invocation is the status of an asynchronous call. It is retained for a day after the call finishes.
+      description: Invocation is the status of an asynchronous call. It is retained for the function's result retention after the call finishes, by default a day.
       properties:
         accepted: {format: date-time, type: string}
         app: {type: string}
@@ -6015,6 +6022,9 @@ components:
         bytes:
           description: '`http_status`, `content_type` and `bytes` describe the result, which is fetched separately.'
           type: integer
+        cancelling:
+          description: '`cancelling` means that the call has been cancelled, and ends as "cancelled" once its handler has stopped.'
+          type: boolean
         content_type:
           description: '`http_status`, `content_type` and `bytes` describe the result, which is fetched separately.'
           type: string
@@ -6071,7 +6081,7 @@ components:
           description: '`reason` says why the last attempt failed, or why its response was not kept.'
           type: string
         replaced_by:
-          description: '`replaced_by` is the `id` of the call that has taken this one''s place, which is then cancelled.'
+          description: '`replaced_by` is the `id` of the call that has taken this one''s place. A running call then gets no further attempt.'
           type: string
         response:
           contentEncoding: base64
@@ -6088,6 +6098,10 @@ components:
           description: '`version` is the version of the last attempt, or 0 before the first.'
           minimum: 0
           type: integer
+        wait_reason:
+          description: '`wait_reason` says why a waiting call is not due yet: its sender has delayed it, or its last attempt has failed.'
+          enum: [delayed, retrying]
+          type: string
       required: [id, app, function, status, attempts, accepted]
       type: object
     InvocationLookup:
@@ -7604,7 +7618,7 @@ components:
           description: '`content_type` is that of the payload. The default is "application/json", but a packed request has none.'
           type: string
         dedup:
-          description: '`dedup` is the idempotency key. For ten minutes, a later call of the function with the same one is dropped.'
+          description: '`dedup` is the idempotency key. For ten minutes, a later call of the function with the same one is dropped, unless this one has been cancelled.'
           type: string
         delay_ms:
           description: '`delay_ms` postpones the call, by up to 366 days, or seven if it names a version by number.'
@@ -7619,6 +7633,9 @@ components:
         name:
           description: '`name` is the name of the payload, such as a file''s, which the function gets. It has up to 1,024 bytes of UTF-8.'
           type: string
+        no_group:
+          description: '`no_group` keeps a call that a function submits from inheriting the group of that function''s call.'
+          type: boolean
         order_key:
           description: '`order_key` makes the function''s calls with the same key run one at a time, in the order of their submission.'
           type: string
@@ -7627,7 +7644,7 @@ components:
           description: '`output` is where a successful call stores its response, unless the function names that itself. The caller must be allowed to write there.'
         priority: {description: '`priority` is "normal" by default.', enum: [high, normal, low], type: string}
         replace:
-          description: '`replace` makes the call take the place of the waiting one with its `dedup`. If none waits, the call is added.'
+          description: '`replace` makes the call take the place of the earlier one with its `dedup`. If that is running, it gets no further attempt, and this call begins when it has ended.'
           type: boolean
         routing_key: {description: '`routing_key` is what the header X-Covey-Key is for a single call.', type: string}
         size:

@@ -1,8 +1,9 @@
 // Command gen writes openapi.yaml and the client's plain methods from the routes below
-// node/api and the types in node/client/wire. Run it from the repository's root.
+// node/api and the types in node/client/wire, and the SDKs' tables of a call's options and
+// limits. Run it from the repository's root.
 //
-// It reads source files and imports none of them, so it also works while its own
-// output is stale and does not compile. See rest.Route for what a route declares.
+// It reads the routes as source files and imports none of its own output, so it also works
+// while that is stale and does not compile. See rest.Route for what a route declares.
 package main
 
 import (
@@ -33,6 +34,10 @@ func generate(root string) (map[string][]byte, error) {
 	for path, write := range map[string]func() ([]byte, error){
 		"node/api/openapi.yaml":     src.openAPI,
 		"node/client/routes_gen.go": src.client,
+
+		"plugins/sdk/python/covey/_options_gen.py":     pythonOptions,
+		"plugins/sdk/node/covey/options_gen.js":        nodeOptions,
+		"plugins/sdk/go/internal/calls/options_gen.go": goOptions,
 	} {
 		if files[path], err = write(); err != nil {
 			return nil, fmt.Errorf("generate %s: %w", path, err)

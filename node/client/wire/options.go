@@ -44,6 +44,27 @@ type CallOptions struct {
 	DelayMS int64 `json:"delay_ms,omitempty"`
 }
 
+// CallOptionName has the names of one of the [CallOptions] outside JSON.
+type CallOptionName struct {
+	// Header is empty for an option that applies only inside a function.
+	Header string
+	// SDK is its name in the SDKs. In a host call, the name follows "covey-".
+	SDK string
+}
+
+// CallOptionNames returns the names of each field of [CallOptions]. `make generate` writes the SDKs' tables from them.
+func CallOptionNames() map[string]CallOptionName {
+	return map[string]CallOptionName{
+		"Group":    {HeaderGroup, "group"},
+		"NoGroup":  {"", "no-group"},
+		"Priority": {HeaderPriority, "priority"},
+		"OrderKey": {HeaderOrderKey, "key"},
+		"Dedup":    {HeaderIdempotencyKey, "dedup"},
+		"Replace":  {HeaderReplace, "replace"},
+		"DelayMS":  {HeaderDelay, "delay"},
+	}
+}
+
 // Validate returns why a cluster would refuse the options, or nil.
 func (o *CallOptions) Validate() error {
 	if o.Group != "" {

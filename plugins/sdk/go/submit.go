@@ -5,9 +5,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strconv"
 
 	"github.com/covey-dev/covey/plugins/frame"
+	"github.com/covey-dev/covey/plugins/sdk/go/internal/calls"
 )
 
 // Priority says which waiting calls or messages of a queue go first.
@@ -36,19 +36,11 @@ type Submission struct {
 	Options []EventOption
 }
 
-// The node's limits on one request of SubmitAll.
-const maxBulkCalls, maxBulkPayload, maxBulkBytes = 256, 32 << 10, 256 << 10
-
 // bulkCall is a call in the body of [frame.OpSubmitAll].
 type bulkCall struct {
 	ContentType string `json:"content_type,omitempty"`
 	Body        []byte `json:"body,omitempty"`
-	Group       string `json:"group,omitempty"`
-	Priority    string `json:"priority,omitempty"`
-	OrderKey    string `json:"order_key,omitempty"`
-	Dedup       string `json:"dedup,omitempty"`
-	Replace     bool   `json:"replace,omitempty"`
-	DelayMS     int64  `json:"delay_ms,omitempty"`
+	calls.Options
 }
 
 // SubmitAll is like [Submit] for many calls of one function, which it stores in their order and with few writes. options
@@ -85,8 +77,8 @@ func (b *bulk) add(ctx context.Context, payload any, options []EventOption) erro
 	call.ContentType = contentType
 	const fields = 256
 	size := fields + len(body) + len(call.Group) + len(call.OrderKey) + len(call.Dedup)
-	alone := !fits || contentType == "" || len(body) > maxBulkPayload // together, no content type would mean JSON
-	if alone || len(b.calls) == maxBulkCalls || b.bytes+size > maxBulkBytes {
+	alone := !fits || contentType == "" || len(body) > calls.MaxBody // together, no content type would mean JSON
+	if alone || len(b.calls) == calls.MaxCalls || b.bytes+size > calls.MaxBytes {
 		if err := b.flush(ctx); err != nil {
 			return err
 		}
@@ -111,26 +103,12 @@ func bulkCallOf(options []EventOption) (call bulkCall, fits bool) {
 	for _, option := range options {
 		option(&request)
 	}
-	var err error
 	for _, a := range request.Attributes {
-		switch a.Name {
-		case frame.OptionGroup:
-			call.Group = a.Value
-		case frame.OptionPriority:
-			call.Priority = a.Value
-		case frame.OptionKey:
-			call.OrderKey = a.Value
-		case frame.OptionDedup:
-			call.Dedup = a.Value
-		case frame.OptionReplace:
-			call.Replace = a.Value == "true"
-		case frame.OptionDelay:
-			call.DelayMS, err = strconv.ParseInt(a.Value, 10, 64)
-		default:
+		if found, err := call.Set(a.Name, a.Value); !found || err != nil {
 			return call, false
 		}
 	}
-	return call, err == nil
+	return call, true
 }
 
 func (b *bulk) flush(ctx context.Context) error {

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -15,31 +14,29 @@ import (
 
 	"github.com/covey-dev/covey/plugins/frame"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
-)
-
-// A node's limits on the options of a call or a message.
-const (
-	maxGroup, maxOptionKey = 256, 4096
-	maxDelay               = 366 * 24 * time.Hour
+	"github.com/covey-dev/covey/plugins/sdk/go/internal/calls"
 )
 
 // checkOptions returns the error with which a node would refuse an event's options, or nil.
-func checkOptions(e *Event, target string) error {
-	group := e.Group
+func checkOptions(o calls.Options, target, qualifier string) error {
+	numbered := qualifier != "" && strings.Trim(qualifier, "0123456789") == ""
+	group := o.Group
 	badText := !utf8.ValidString(group) || strings.ContainsFunc(group, unicode.IsControl) || strings.Trim(group, " ") != group
 	queued := strings.HasPrefix(target, "queue/") || strings.HasPrefix(target, "function/")
 	switch {
-	case badText, len(group) > maxGroup, group == ".", group == "..":
+	case badText, len(group) > calls.MaxGroup, group == ".", group == "..":
 		return failure(frame.ErrorInvalid, "%.80q is not the name of a group", group)
-	case !slices.Contains([]covey.Priority{"", covey.High, covey.Low}, e.Priority):
-		return failure(frame.ErrorInvalid, "the priority must be high, normal or low, not %.40q", e.Priority)
-	case max(len(e.Key), len(e.Dedup)) > maxOptionKey:
-		return failure(frame.ErrorInvalid, "a key may have %d bytes", maxOptionKey)
-	case e.Replace && e.Dedup == "":
+	case !slices.Contains([]covey.Priority{"", covey.High, covey.Low}, covey.Priority(o.Priority)):
+		return failure(frame.ErrorInvalid, "the priority must be high, normal or low, not %.40q", o.Priority)
+	case max(len(o.OrderKey), len(o.Dedup)) > calls.MaxKey:
+		return failure(frame.ErrorInvalid, "a key may have %d bytes", calls.MaxKey)
+	case o.Replace && o.Dedup == "":
 		return failure(frame.ErrorInvalid, "replace needs an idempotency key, which says what to replace")
-	case e.Delay > maxDelay:
-		return failure(frame.ErrorInvalid, "a delay must be between 0 and 366 days")
-	case !queued && (group != "" || e.Priority != "" || e.Replace):
+	case o.DelayMS < 0, o.DelayMS > calls.MaxDelayMillis:
+		return failure(frame.ErrorInvalid, "a delay must be between 0 and %d ms", calls.MaxDelayMillis)
+	case numbered && o.DelayMS > calls.MaxVersionDelayMillis:
+		return failure(frame.ErrorInvalid, "a call of a version by its number can be delayed by at most %d ms", calls.MaxVersionDelayMillis)
+	case !queued && (group != "" || o.Priority != "" || o.Replace):
 		return failure(frame.ErrorInvalid, "a group, a priority and replace need a queue")
 	}
 	return nil
@@ -71,12 +68,9 @@ func (p *Platform) progressLocked(value []byte) error {
 func (p *Platform) submitAllLocked(r request, target string) ([]byte, error) {
 	var in struct {
 		Calls []struct {
-			Body                   []byte
-			Group, Priority, Dedup string
-			ContentType            string `json:"content_type"`
-			OrderKey               string `json:"order_key"`
-			DelayMS                int64  `json:"delay_ms"`
-			Replace                bool
+			Body        []byte
+			ContentType string `json:"content_type"`
+			calls.Options
 		}
 	}
 	if err := json.Unmarshal(r.body, &in); err != nil {
@@ -85,10 +79,8 @@ func (p *Platform) submitAllLocked(r request, target string) ([]byte, error) {
 	var ids []string
 	var refused []map[string]string
 	for _, c := range in.Calls {
-		reply, err := p.sendLocked(request{op: frame.OpSubmit, body: c.Body, attributes: map[string]string{}, options: map[string]string{
-			contentType: c.ContentType, frame.OptionGroup: c.Group, frame.OptionPriority: c.Priority, frame.OptionKey: c.OrderKey,
-			frame.OptionDedup: c.Dedup, frame.OptionDelay: strconv.FormatInt(c.DelayMS, 10), frame.OptionReplace: strconv.FormatBool(c.Replace),
-		}}, target)
+		r := request{op: frame.OpSubmit, body: c.Body, attributes: map[string]string{}, options: map[string]string{contentType: c.ContentType}}
+		reply, err := p.sendLocked(r, target, c.Options)
 		if errors.Is(err, covey.ErrNotFound) {
 			return nil, err
 		}

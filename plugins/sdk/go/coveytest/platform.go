@@ -24,6 +24,7 @@ import (
 
 	"github.com/covey-dev/covey/plugins/frame"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
+	"github.com/covey-dev/covey/plugins/sdk/go/internal/calls"
 )
 
 const (
@@ -145,7 +146,13 @@ func (p *Platform) Call(ctx context.Context, op, target string, attributes map[s
 	defer p.mu.Unlock()
 	switch op {
 	case frame.OpSubmit, frame.OpSend:
-		reply, err := p.sendLocked(r, target)
+		var o calls.Options
+		for name, value := range r.options {
+			if _, err := o.Set(name, value); err != nil {
+				return nil, nil, failure(frame.ErrorInvalid, "%s: %v", name, err)
+			}
+		}
+		reply, err := p.sendLocked(r, target, o)
 		return nil, reply, err
 	case frame.OpSubmitAll:
 		output, err := p.submitAllLocked(r, target)
@@ -200,7 +207,8 @@ func (p *Platform) invoke(ctx context.Context, target string, payload []byte) ([
 	return nil, failed
 }
 
-func (p *Platform) sendLocked(r request, target string) (map[string]string, error) {
+func (p *Platform) sendLocked(r request, target string, o calls.Options) (map[string]string, error) {
+	_, qualifier, _ := strings.Cut(target, ":")
 	kind, _, _ := strings.Cut(target, "/")
 	_, exists := p.events[target]
 	switch {
@@ -215,20 +223,15 @@ func (p *Platform) sendLocked(r request, target string) (map[string]string, erro
 	case !exists:
 		return nil, failure(frame.ErrorNotFound, "there is no %s; pass it to coveytest.New", target)
 	}
-	delay, err := r.number(frame.OptionDelay, 0)
-	if err != nil {
+	if covey.Priority(o.Priority) == covey.Normal {
+		o.Priority = ""
+	}
+	if err := checkOptions(o, target, qualifier); err != nil {
 		return nil, err
 	}
 	e := Event{
-		Key: r.options[frame.OptionKey], ContentType: r.options[contentType], Body: r.body, Attributes: r.attributes,
-		Delay: time.Duration(min(delay, maxDelay.Milliseconds()+1)) * time.Millisecond, Dedup: r.options[frame.OptionDedup], sent: time.Now(),
-		Group: r.options[frame.OptionGroup], Priority: covey.Priority(r.options[frame.OptionPriority]), Replace: r.options[frame.OptionReplace] == "true",
-	}
-	if e.Priority == covey.Normal {
-		e.Priority = ""
-	}
-	if err := checkOptions(&e, target); err != nil {
-		return nil, err
+		Key: o.OrderKey, ContentType: r.options[contentType], Body: r.body, Attributes: r.attributes, Delay: time.Duration(o.DelayMS) * time.Millisecond,
+		Dedup: o.Dedup, Group: o.Group, Priority: covey.Priority(o.Priority), Replace: o.Replace, sent: time.Now(),
 	}
 	at := slices.IndexFunc(p.events[target], func(earlier Event) bool {
 		return e.Dedup != "" && !e.Replace && earlier.Dedup == e.Dedup && time.Since(earlier.sent) < dedupWindow

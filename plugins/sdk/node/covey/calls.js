@@ -4,6 +4,7 @@
 const { setTimeout: sleep } = require('node:timers/promises');
 const { CoveyError } = require('./errors.js');
 const { decodeReply, parseText, within } = require('./invoke.js');
+const { callOptions, maxBody, maxBytes, maxCalls, packedType } = require('./options_gen.js');
 const { ask, contentOf, optionsOf } = require('./platform.js');
 
 /**
@@ -13,11 +14,6 @@ const { ask, contentOf, optionsOf } = require('./platform.js');
  * @typedef {{ body: Uint8Array, contentType: string, options: [string, unknown][] }} Submission
  */
 
-// The limits of one request with many calls.
-const maxCalls = 256;
-const maxBody = 32 << 10;
-const maxBytes = 256 << 10;
-const packedType = 'application/vnd.covey.submissions';
 // In milliseconds: the longest wait that a node serves, and the time that its answer may take.
 const maxWait = 30_000;
 const answerTime = 1000;
@@ -109,12 +105,15 @@ function* batches(calls) {
  * @type {(body: Uint8Array, contentType: string, options: Fields) => Fields}
  */
 function submission(body, contentType, options) {
-	const delay = options['covey-delay'];
-	return {
-		id: undefined, size: body.length, content_type: contentType, group: options['covey-group']?.toString(), priority: options['covey-priority']?.toString(),
-		order_key: options['covey-key']?.toString(), dedup: options['covey-dedup']?.toString(), replace: options['covey-replace'] && true,
-		delay_ms: delay === undefined ? undefined : Number(delay),
-	};
+	/** @type {Fields} */
+	const fields = { id: undefined, size: body.length, content_type: contentType };
+	for (const name in options) {
+		const option = callOptions.get(name);
+		if (option) {
+			fields[option.field] = option.type(options[name]);
+		}
+	}
+	return fields;
 }
 
 /**
@@ -331,6 +330,5 @@ function statusError(code, body) {
 }
 
 module.exports = {
-	Group, Selection, cancel, checkAttributes, functionError, maxBody, maxBytes, maxCalls, newFunction, pack, packedType, platformError, status,
-	statusError, submission, submitAll, wait,
+	Group, Selection, cancel, checkAttributes, functionError, newFunction, pack, platformError, status, statusError, submission, submitAll, wait,
 };

@@ -5,6 +5,7 @@ const { checkAttributes, platformError } = require('./calls.js');
 const { Context } = require('./context.js');
 const { CoveyError } = require('./errors.js');
 const { decode, encode } = require('./invoke.js');
+const { callOptions, maxDelayMillis, maxGroup, maxKey, maxVersionDelayMillis, priorities, states } = require('./options_gen.js');
 const { cut, withID, withJSON } = require('./remote.js');
 const shared = require('./shared.js');
 
@@ -17,8 +18,6 @@ const shared = require('./shared.js');
 
 const day = 24 * 3600 * 1000;
 const maxBody = 6 << 20; // the default of --max-body
-const priorities = ['high', 'normal', 'low'];
-const states = ['waiting', 'running', 'succeeded', 'failed', 'cancelled'];
 
 class FakeCluster {
 	/** @type {Fields[]} */
@@ -159,14 +158,13 @@ class FakeCluster {
 		this.#need('submit', target);
 		let at = packed.indexOf('\n') + 1;
 		const { attributes, calls } = JSON.parse(packed.toString('utf8', 0, at));
-		const payloads = /** @type {Fields[]} */ (calls).map(({ size }) => packed.subarray(at, at += size));
 		/** @type {Fields[]} */
 		const refused = [];
-		const ids = /** @type {Fields[]} */ (calls).map(({ content_type: contentType, order_key: key, delay_ms: delay, group, priority, dedup, replace }, i) => {
-			const options = Object.fromEntries(Object.entries({ group, priority, dedup, replace, key, delay }).filter(([, value]) => value !== undefined)
-				.map(([name, value]) => [`covey-${name}`, value]));
+		const ids = /** @type {Fields[]} */ (calls).map((call) => {
+			const own = [...callOptions].filter(([, { field }]) => field in call).map(([name, { field }]) => [name, call[field]]);
+			const request = { body: packed.subarray(at, at += call.size), contentType: call.content_type, options: { ...attributes, ...Object.fromEntries(own) } };
 			try {
-				return this.#accept('submit', target, { body: payloads[i], contentType, options: { ...attributes, ...options } }).id;
+				return this.#accept('submit', target, request).id;
 			} catch (err) {
 				refused.push({ reason: /** @type {Error} */ (err).message });
 				return '';
@@ -385,13 +383,13 @@ function asReported(err) {
  * @param {Fields} call
  */
 function checkOptions({ target, group = 'none', priority, key = '', dedup = '', replace, delay }) {
-	demand(Buffer.byteLength(group) <= 256, "a group's name can have at most 256 bytes");
+	demand(Buffer.byteLength(group) <= maxGroup, `a group's name can have at most ${maxGroup} bytes`);
 	demand(!/^\.\.?$|^ | $|\p{Cc}/u.test(group), `a group cannot have the name ${JSON.stringify(group)}`);
 	demand(priorities.includes(priority), `the priority must be high, normal or low, not ${priority}`);
-	demand(Math.max(Buffer.byteLength(key), Buffer.byteLength(dedup)) <= 4096, 'key and dedup can have at most 4096 bytes');
+	demand(Math.max(Buffer.byteLength(key), Buffer.byteLength(dedup)) <= maxKey, `key and dedup can have at most ${maxKey} bytes`);
 	demand(!replace || dedup !== '', 'replace needs dedup, which says what to replace');
-	const days = /:\d+$/.test(target) ? 7 : 366;
-	demand(delay <= days * day, `the delay can be at most ${days} days`);
+	const most = /:\d+$/.test(target) ? maxVersionDelayMillis : maxDelayMillis;
+	demand(delay <= most, `the delay can be at most ${most / day} days`);
 }
 
 /** @type {(condition: boolean, message: string) => void} */

@@ -3,8 +3,8 @@
 
 // A test's fake timers replace only the global ones.
 const { clearTimeout, setImmediate, setTimeout } = require('node:timers');
-const { maxBody, maxBytes, maxCalls } = require('./calls.js');
 const { CoveyError } = require('./errors.js');
+const { maxBody, maxBytes, maxCalls } = require('./options_gen.js');
 
 /**
  * @typedef {{

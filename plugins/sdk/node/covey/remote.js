@@ -1,8 +1,9 @@
 // Serves the SDK's operations outside a function, by turning each into a request to the HTTP API.
 'use strict';
 
-const { checkAttributes, pack, packedType, platformError, statusError, submission } = require('./calls.js');
+const { checkAttributes, pack, platformError, statusError, submission } = require('./calls.js');
 const { Merger } = require('./merge.js');
+const { callOptions, packedType } = require('./options_gen.js');
 const { find } = require('./settings.js');
 const { Transport, errorOf, newID, newIDs, quick, slow } = require('./transport.js');
 
@@ -14,10 +15,6 @@ const { Transport, errorOf, newID, newIDs, quick, slow } = require('./transport.
  * @typedef {{ contentType?: string, attributes?: [string, string][], signal?: AbortSignal }} Extras
  */
 
-const optionHeaders = new Map([
-	['covey-group', 'X-Covey-Group'], ['covey-priority', 'X-Covey-Priority'], ['covey-key', 'X-Covey-Order-Key'],
-	['covey-dedup', 'Idempotency-Key'], ['covey-replace', 'X-Covey-Replace'], ['covey-delay', 'X-Covey-Delay-Ms'],
-]);
 // What a header carries unchanged.
 const headerValue = /^(?! )[^\p{Cc}\p{Cs}]*(?<! )$/u;
 /** @type {Record<string, string>} */
@@ -95,7 +92,7 @@ class Operation {
 				continue;
 			}
 			this.options[name] = value;
-			if (!optionHeaders.has(name)) {
+			if (!callOptions.has(name)) {
 				this.attributes = { ...this.attributes, [name]: value };
 			}
 		}
@@ -185,8 +182,8 @@ class Operation {
 	async submitAlone() {
 		/** @type {Record<string, string>} */
 		const headers = {};
-		for (const [name, header] of optionHeaders) {
-			if (name in this.options) {
+		for (const [name, { header }] of callOptions) {
+			if (header && name in this.options) {
 				headers[header] = this.options[name];
 			}
 		}

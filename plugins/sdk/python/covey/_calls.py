@@ -10,6 +10,7 @@ from base64 import b64decode
 
 from ._errors import Cancelled, Error, NotFound, NotStarted, Timeout
 from ._host import Reply, encode
+from ._options_gen import MAX_BODY, MAX_BYTES, MAX_CALLS, OPTIONS, PACKED_TYPE
 from ._platform import Operations, _delay_millis, _millis, _options, _sync_and_async
 
 TYPE_CHECKING = False  # Importing typing would slow a function's first call.
@@ -22,9 +23,6 @@ if TYPE_CHECKING:
     Steps = Generator[Any, Any, T]  # See _sync_and_async.
     Fields = dict[str, Any]
 
-# The limits of one request with many calls.
-MAX_CALLS, MAX_BODY, MAX_BYTES = 256, 32 << 10, 256 << 10
-PACKED_TYPE = "application/vnd.covey.submissions"
 # In seconds: the longest wait that a node serves, and the time that its answer may take.
 _MAX_WAIT, _ANSWER_TIME = 30.0, 1.0
 _ENDED = ("succeeded", "failed", "cancelled")
@@ -306,15 +304,10 @@ class _Submission:
 def submission(body: bytes, content_type: str, options: Mapping[str, str]) -> Fields:
     """Describe a call for the first line of a packed request, given the options of its own request."""
     fields: Fields = {"size": len(body), "content_type": content_type}
-    if not options:
-        return fields
-    for field, option in ("group", "group"), ("priority", "priority"), ("order_key", "key"), ("dedup", "dedup"):
-        if "covey-" + option in options:
-            fields[field] = options["covey-" + option]
-    if "covey-delay" in options:
-        fields["delay_ms"] = int(options["covey-delay"])
-    if "covey-replace" in options:
-        fields["replace"] = True
+    for name, value in options.items():
+        if name in OPTIONS:
+            field, _, kind = OPTIONS[name]
+            fields[field] = kind(value)
     return fields
 
 

@@ -21,13 +21,13 @@ from ._calls import check_attributes
 from ._context import Context, _current
 from ._errors import Error, NotFound
 from ._host import Reply, encode
+from ._options_gen import MAX_DELAY_MILLIS, MAX_GROUP, MAX_KEY, MAX_VERSION_DELAY_MILLIS, OPTIONS, PRIORITIES, STATES
 
 Handler = Callable[[Any, Any], Any]
 
 _DAY = 24 * 3600
 _MAX_BODY = 6 << 20  # the default of --max-body
-_OPTIONS = {"covey-" + name for name in ("group", "priority", "key", "dedup", "replace", "delay", "timeout")}
-_STATES = ("waiting", "running", "succeeded", "failed", "cancelled")
+_OPTIONS = {*OPTIONS, "covey-timeout"}
 
 
 @dataclass
@@ -181,14 +181,14 @@ class Cluster:
 
     def _submit_all(self, target: str, request: Reply) -> Any:
         self._need("submit", target)
-        names = {"order_key": "key", "delay_ms": "delay"}
+        names = {field: name for name, (field, _, _) in OPTIONS.items()}
         ids, refused = [], []
         payloads = io.BytesIO(request)
         together = json.loads(payloads.readline())
         for fields in together["calls"]:
             body = payloads.read(fields.pop("size"))
             content_type = fields.pop("content_type")
-            options = {**together["attributes"], **{"covey-" + names.get(name, name): value for name, value in fields.items()}}
+            options = {**together["attributes"], **{names[name]: value for name, value in fields.items()}}
             try:
                 ids.append(self._accept("submit", target, Reply(body, content_type, options)).id)
             except Error as err:
@@ -235,17 +235,17 @@ class Cluster:
     def _group(self, name: str, _: object) -> Any:
         _check(Call("", "", None, group=name))
         states = [call.status for call in self.calls if call.group == name]
-        return {"group": name, "total": len(states), **{state: states.count(state) for state in _STATES}}
+        return {"group": name, "total": len(states), **{state: states.count(state) for state in STATES}}
 
     def _selected(self, request: Reply, *states: str) -> list[Call]:
         selector = request.json()
-        _require(selector.get("status", "waiting") in _STATES, f"a status is one of {', '.join(_STATES)}")
+        _require(selector.get("status", "waiting") in STATES, f"a status is one of {', '.join(STATES)}")
         since, until = (datetime.fromisoformat(selector.pop(name)) if name in selector else None for name in ("since", "until"))
         timely = [call for call in self.calls if (since or call.accepted) <= call.accepted and (until is None or call.accepted < until)]
         return [call for call in timely if call.status in states and all(self._status(call.id).get(k) == v for k, v in selector.items())]
 
     def _list_calls(self, _: str, request: Reply) -> Any:
-        return {"items": [self._status(call.id) for call in self._selected(request, *_STATES)]}
+        return {"items": [self._status(call.id) for call in self._selected(request, *STATES)]}
 
     def _cancel_calls(self, _: str, request: Reply) -> Any:
         _require(request.json(), "the selector must not be empty")
@@ -294,7 +294,7 @@ class Cluster:
             if call.status in ("waiting", "running"):
                 heads.setdefault((call.target, call.key) if call.key else call.id, call)
         due = [call for call in heads.values() if call.status == "waiting" and wanted(call)]
-        return sorted(due, key=lambda call: (call.delay, ("high", "normal", "low").index(call.priority)))
+        return sorted(due, key=lambda call: (call.delay, PRIORITIES.index(call.priority)))
 
     def _handler_of(self, call: Call) -> Handler:
         handler = self._handlers[call.target.partition(":")[0]]
@@ -350,13 +350,13 @@ def _check(call: Call) -> None:
     """Refuse what wire.CallOptions.Validate does. The conformance suite compares the two."""
     group = call.group or "none"
     has_control = any(unicodedata.category(c) == "Cc" for c in group)
-    _require(len(group.encode()) <= 256, "a group's name can have at most 256 bytes")
+    _require(len(group.encode()) <= MAX_GROUP, f"a group's name can have at most {MAX_GROUP} bytes")
     _require(group not in (".", "..") and group == group.strip(" ") and not has_control, f"a group cannot have the name {group!r}")
-    _require(call.priority in ("high", "normal", "low"), f"the priority must be high, normal or low, not {call.priority!r}")
-    _require(all(len((key or "").encode()) <= 4096 for key in (call.key, call.dedup)), "key and dedup can have at most 4096 bytes")
+    _require(call.priority in PRIORITIES, f"the priority must be high, normal or low, not {call.priority!r}")
+    _require(all(len((key or "").encode()) <= MAX_KEY for key in (call.key, call.dedup)), f"key and dedup can have at most {MAX_KEY} bytes")
     _require(not call.replace or bool(call.dedup), "replace needs dedup, which says what to replace")
-    days = 7 if call.target.partition(":")[2].isdigit() else 366
-    _require(call.delay <= days * _DAY, f"the delay can be at most {days} days")
+    seconds = (MAX_VERSION_DELAY_MILLIS if call.target.partition(":")[2].isdigit() else MAX_DELAY_MILLIS) // 1000
+    _require(call.delay <= seconds, f"the delay can be at most {seconds // _DAY} days")
 
 
 def _require(condition: bool, message: str) -> None:

@@ -10,10 +10,10 @@ from concurrent.futures import Future, InvalidStateError
 from functools import partial
 from typing import Any, Protocol
 
-from ._calls import MAX_BODY, MAX_BYTES, MAX_CALLS
 from ._errors import Error
 from ._host import Reply
 from ._http import background
+from ._options_gen import MAX_BODY, MAX_BYTES, MAX_CALLS
 
 # In seconds: the longest that a submission waits for the request before it, which may be far away or stuck.
 _LINGER = 0.005

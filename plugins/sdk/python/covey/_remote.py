@@ -13,23 +13,17 @@ from typing import Any
 from urllib.parse import parse_qsl, quote, urlencode
 
 from . import _settings
-from ._calls import PACKED_TYPE, check_attributes, pack, status_error, submission
+from ._calls import check_attributes, pack, status_error, submission
 from ._errors import Error, Timeout
 from ._host import Reply
 from ._http import CONFIRM_ABOVE, background
 from ._merge import merger
+from ._options_gen import OPTIONS, PACKED_TYPE
 from ._transport import QUICK, SLOW, Request, Transport, error_of, new_id, new_ids
 
 Options = Sequence[tuple[str, str]]
 
-_HEADERS = {
-    "covey-group": "X-Covey-Group",
-    "covey-priority": "X-Covey-Priority",
-    "covey-key": "X-Covey-Order-Key",
-    "covey-dedup": "Idempotency-Key",
-    "covey-replace": "X-Covey-Replace",
-    "covey-delay": "X-Covey-Delay-Ms",
-}
+_HEADERS = {name: header for name, (_, header, _) in OPTIONS.items() if header}
 # What a header carries unchanged.
 _HEADER_VALUE = re.compile(r"(?! )[^\x00-\x1f\x7f\ud800-\udfff]*(?<! )")
 
@@ -78,7 +72,7 @@ class _Operation:
         self.settings, self.op, self.target, self.body, self.content_type, self.options = settings, op, target, body, content_type, options
         self.app = options.pop("covey-app", app)
         self.timeout = options.pop("covey-timeout", None)
-        self.attributes = {name: value for name, value in options.items() if name not in _HEADERS}
+        self.attributes = {name: value for name, value in options.items() if name not in OPTIONS}
 
     async def run(self) -> Reply:
         serve = getattr(self, "_" + self.op.replace("-", "_"), self._item)
