@@ -37,6 +37,14 @@ func (c *Client) CancelInvocations(ctx context.Context, app string, in wire.Sele
 	return out.Affected, err
 }
 
+// DeleteInvocations deletes the results of the finished calls that a selector matches, and returns their number. Dead
+// letters stay. The selector must not be empty.
+func (c *Client) DeleteInvocations(ctx context.Context, app string, in wire.Selector) (int, error) {
+	var out wire.Affected
+	err := c.fetchWith(ctx, &request{method: http.MethodPost, path: appPath(app, "invocations", "delete"), idempotent: true, longPoll: true}, in, &out)
+	return out.Affected, err
+}
+
 // RedriveInvocations gives the failed calls that a selector matches new attempts, and returns their number.
 func (c *Client) RedriveInvocations(ctx context.Context, app string, in wire.Selector) (int, error) {
 	var out wire.Affected

@@ -43,6 +43,8 @@ type request struct {
 	// publishes is set if another server may store the request's events. That server can refuse
 	// a retry without knowing whether it has stored the first attempt.
 	publishes bool
+	// repeated is set by do once an attempt may have run without an answer.
+	repeated bool
 }
 
 // sendError reports an attempt that got no response.
@@ -98,6 +100,7 @@ func (c *Client) do(ctx context.Context, req *request, consume func(*http.Respon
 			if lost == nil {
 				lost = err
 			}
+			req.repeated = true
 			again = req.idempotent || req.invocation
 		case retryRejected:
 			return &UnknownOutcomeError{RequestID: req.id, Err: lost}

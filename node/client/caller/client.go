@@ -134,7 +134,7 @@ func (r *remote) wait(ctx context.Context, id string) ([]byte, error) {
 }
 
 func (r *remote) cancel(ctx context.Context, id string) error {
-	return r.api.CancelInvocation(ctx, r.app, id)
+	return translate(r.api.CancelInvocation(ctx, r.app, id))
 }
 
 // causeOf returns why a call has failed.

@@ -75,6 +75,7 @@ type fake struct {
 type fakeCall struct {
 	encoded
 	status, replacedBy string // guarded by fake.mu
+	cancelling         bool   // guarded by fake.mu
 	// result runs the handler at most once, and not after a cancellation.
 	result func() ([]byte, error)
 }
@@ -86,16 +87,11 @@ func (f *fake) invoke(ctx context.Context, input []byte, _ options) ([]byte, err
 func (f *fake) submit(ctx context.Context, input []byte, o options) (Receipt, error) {
 	call := &fakeCall{encoded: encoded{input, o}, status: wire.InvocationWaiting}
 	call.result = sync.OnceValues(func() ([]byte, error) {
-		if !f.advance(call, wire.InvocationWaiting, wire.InvocationRunning) {
+		if !f.begin(call) {
 			return nil, ErrCancelled
 		}
 		output, err := f.run(context.WithoutCancel(ctx), input)
-		if err != nil {
-			f.advance(call, wire.InvocationRunning, wire.InvocationFailed)
-			return nil, fmt.Errorf("%w: %w", ErrFailed, err)
-		}
-		f.advance(call, wire.InvocationRunning, wire.InvocationSucceeded)
-		return output, nil
+		return f.end(call, output, err)
 	})
 	receipt := f.store(call)
 	if !receipt.Duplicate && o.async.Delay == 0 {
@@ -116,7 +112,7 @@ func (f *fake) store(call *fakeCall) Receipt {
 	defer f.mu.Unlock()
 	id, dedup := strconv.Itoa(len(f.calls)+1), call.async.Key
 	switch earlier := f.calls[f.dedups[dedup]]; {
-	case earlier == nil || dedup == "":
+	case earlier == nil, dedup == "", earlier.status == wire.InvocationCancelled, earlier.cancelling:
 	case !call.async.Replace:
 		return Receipt{ID: f.dedups[dedup], Duplicate: true, Status: earlier.status}
 	case earlier.status == wire.InvocationWaiting:
@@ -135,7 +131,10 @@ func (f *fake) status(_ context.Context, id string) (*CallStatus, error) {
 	if call == nil {
 		return nil, ErrNotFound
 	}
-	status := &CallStatus{ID: id, Status: call.status, ReplacedBy: call.replacedBy, Group: call.async.Group, OrderKey: call.async.OrderKey}
+	status := &CallStatus{ID: id, Status: call.status, ReplacedBy: call.replacedBy, Group: call.async.Group, OrderKey: call.async.OrderKey, Cancelling: call.cancelling}
+	if call.status == wire.InvocationWaiting && call.async.Delay > 0 {
+		status.WaitReason = wire.WaitDelayed
+	}
 	if call.async.Priority != wire.PriorityNormal {
 		status.Priority = call.async.Priority
 	}
@@ -151,7 +150,14 @@ func (f *fake) wait(_ context.Context, id string) ([]byte, error) {
 }
 
 func (f *fake) cancel(_ context.Context, id string) error {
-	if call := f.find(id); call == nil || !f.advance(call, wire.InvocationWaiting, wire.InvocationCancelled) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	switch call := f.calls[id]; {
+	case call != nil && call.status == wire.InvocationWaiting:
+		call.status = wire.InvocationCancelled
+	case call != nil && call.status == wire.InvocationRunning:
+		call.cancelling = true
+	default:
 		return ErrNotFound
 	}
 	return nil
@@ -163,13 +169,30 @@ func (f *fake) find(id string) *fakeCall {
 	return f.calls[id]
 }
 
-// advance changes a call's status, and reports whether that was from.
-func (f *fake) advance(call *fakeCall, from, to string) bool {
+// begin marks a call as running, unless it has been cancelled.
+func (f *fake) begin(call *fakeCall) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if call.status != from {
+	if call.status != wire.InvocationWaiting {
 		return false
 	}
-	call.status = to
+	call.status = wire.InvocationRunning
 	return true
+}
+
+// end records what a handler has returned, and returns what Wait does.
+func (f *fake) end(call *fakeCall, output []byte, err error) ([]byte, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	switch {
+	case call.cancelling:
+		call.status = wire.InvocationCancelled
+		call.cancelling = false
+		return nil, ErrCancelled
+	case err != nil:
+		call.status = wire.InvocationFailed
+		return nil, fmt.Errorf("%w: %w", ErrFailed, err)
+	}
+	call.status = wire.InvocationSucceeded
+	return output, nil
 }

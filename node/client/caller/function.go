@@ -91,7 +91,8 @@ func (f *Function[In, Out]) Wait(ctx context.Context, id string) (Out, error) {
 	return out, f.wrap("wait for", err)
 }
 
-// Cancel removes a submitted call that waits, or stops one that runs. It returns [ErrNotFound] if there is no such unfinished call.
+// Cancel removes a submitted call that waits, or stops one that runs, and frees its [WithDedup]. If it returns nil, the call
+// ends as cancelled. It returns [ErrNotFound] if there is no such unfinished call.
 func (f *Function[In, Out]) Cancel(ctx context.Context, id string) error {
 	if id == "" {
 		return f.wrap("cancel", errNoID)

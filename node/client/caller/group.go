@@ -24,8 +24,11 @@ type Selection struct {
 	err error
 }
 
-// Select returns a selection of the app's calls.
-func (c *Client) Select(s Selector) Selection { return Selection{c: c, selector: s} }
+// Select returns a selection of the app's calls. s.Function is a name as for [NewFunction], so it may name another app.
+func (c *Client) Select(s Selector) Selection {
+	app, _ := c.split(s.Function)
+	return Selection{c: c.InApp(app), selector: s}
+}
 
 // List iterates over the calls, the unfinished ones first. It stops after an error. The token also needs the scope read.
 func (s Selection) List(ctx context.Context) iter.Seq2[*CallStatus, error] {
@@ -56,6 +59,11 @@ func (s Selection) Cancel(ctx context.Context) (int, error) {
 // Redrive gives the calls that have failed new attempts, and returns their number.
 func (s Selection) Redrive(ctx context.Context) (int, error) {
 	return s.change(ctx, "redrive", s.c.api.RedriveInvocations)
+}
+
+// Delete deletes the results of the calls that have ended, and returns their number. Dead letters stay. The selector must not be empty.
+func (s Selection) Delete(ctx context.Context) (int, error) {
+	return s.change(ctx, "delete", s.c.api.DeleteInvocations)
 }
 
 func (s Selection) change(ctx context.Context, action string, do func(context.Context, string, Selector) (int, error)) (int, error) {

@@ -58,7 +58,7 @@ func WithDelay(d time.Duration) Option {
 	}
 }
 
-// WithDedup drops any further submission with the same id for ten minutes.
+// WithDedup drops any further submission with the same id for ten minutes, unless the first has been cancelled.
 func WithDedup(id string) Option { return func(o *options) { o.async.Key = id } }
 
 // WithReplace makes a submission take the place of the waiting one with the same [WithDedup]. If none waits, it is

@@ -59,6 +59,8 @@ type Invocation struct {
 	Trace string
 	// Depth is the nesting depth of function-to-function calls.
 	Depth int
+	// Group is the call's group, or empty. The calls and messages that the handler submits inherit it; see [WithGroup].
+	Group string
 	// Attributes holds request metadata, such as the HTTP method and path.
 	Attributes map[string]string
 }
@@ -128,6 +130,7 @@ func (i *Invocation) fill(head *frame.Invoke) {
 	i.Trace = head.Trace
 	i.Depth = int(head.Depth)
 	i.Attributes = toMap(head.Attributes)
+	i.Group = i.Attributes[frame.AttributeGroup]
 }
 
 func toMap(attributes frame.Attributes) map[string]string {

@@ -33,7 +33,8 @@ func Stream(name string) Source { return Source{"stream/" + name} }
 // After [ErrNotStarted], the event was not sent. After [ErrOutcomeUnknown], retry with
 // the same [WithDedup] id.
 func (s Source) Send(ctx context.Context, payload any, options ...EventOption) (id string, err error) {
-	return send(ctx, frame.OpSend, s.name, payload, options)
+	receipt, err := send(ctx, frame.OpSend, s.name, payload, options)
+	return receipt.ID, err
 }
 
 // EventOption configures an event.
@@ -51,7 +52,7 @@ func WithDelay(d time.Duration) EventOption {
 }
 
 // WithDedup drops any further event with the same id for ten minutes, so that a retried
-// handler does not send duplicates.
+// handler does not send duplicates. Cancelling a call frees its id.
 func WithDedup(id string) EventOption { return WithAttribute(frame.OptionDedup, id) }
 
 // WithAttribute adds metadata that triggers can filter on and functions can read.
@@ -61,11 +62,11 @@ func WithAttribute(name, value string) EventOption {
 	}
 }
 
-// send submits an event or asynchronous call and returns its id.
-func send(ctx context.Context, op, target string, payload any, options []EventOption) (string, error) {
+// send submits an event or asynchronous call.
+func send(ctx context.Context, op, target string, payload any, options []EventOption) (Receipt, error) {
 	body, contentType, err := encode(payload)
 	if err != nil {
-		return "", err
+		return Receipt{}, err
 	}
 	request := &frame.HostRequest{Op: op, Target: target, ContentType: contentType}
 	for _, option := range options {
@@ -73,7 +74,7 @@ func send(ctx context.Context, op, target string, payload any, options []EventOp
 	}
 	reply, err := callHost(ctx, request, body)
 	if err != nil {
-		return "", err
+		return Receipt{}, err
 	}
-	return reply.attributes.Get(frame.OptionID), nil
+	return Receipt{ID: reply.attributes.Get(frame.OptionID), Duplicate: reply.attributes.Get(frame.OptionDuplicate) == "true"}, nil
 }

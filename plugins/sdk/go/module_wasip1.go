@@ -132,6 +132,7 @@ func invocationFromEnv() Invocation {
 	if attributes := os.Getenv("COVEY_ATTRIBUTES"); attributes != "" {
 		_ = json.Unmarshal([]byte(attributes), &i.Attributes) // the host wrote it
 	}
+	i.Group = i.Attributes[frame.AttributeGroup]
 	return i
 }
 

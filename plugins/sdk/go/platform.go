@@ -125,5 +125,18 @@ func Invoke(ctx context.Context, name string, payload []byte) ([]byte, error) {
 // persisted. The call survives a restart of every node and is retried on failure. See
 // [Source.Send] for payload and options.
 func Submit(ctx context.Context, name string, payload any, options ...EventOption) (id string, err error) {
+	receipt, err := SubmitWithReceipt(ctx, name, payload, options...)
+	return receipt.ID, err
+}
+
+// Receipt confirms a submitted call.
+type Receipt struct {
+	ID string
+	// Duplicate means that an earlier call had the same [WithDedup], so this one will not run. ID is then that call's.
+	Duplicate bool
+}
+
+// SubmitWithReceipt is like [Submit], but also reports whether the call was a duplicate.
+func SubmitWithReceipt(ctx context.Context, name string, payload any, options ...EventOption) (Receipt, error) {
 	return send(ctx, frame.OpSubmit, name, payload, options)
 }

@@ -30,6 +30,10 @@ type CallStatus struct {
 	// Status is "waiting", "running", "succeeded", "failed" or "cancelled".
 	Status   string `json:"status"`
 	Attempts int    `json:"attempts"`
+	// WaitReason is "delayed" or "retrying" while a waiting call is not due.
+	WaitReason string `json:"wait_reason,omitempty"`
+	// Cancelling means that the running call has been cancelled, and ends as "cancelled" once its handler has stopped.
+	Cancelling bool `json:"cancelling,omitempty"`
 	// Group, Priority and Key are the call's options. Priority is empty if it is Normal.
 	Group    string   `json:"group,omitempty"`
 	Priority Priority `json:"priority,omitempty"`
@@ -118,7 +122,8 @@ func Wait(ctx context.Context, id string, options ...CallOption) ([]byte, error)
 	return reply.body, nil
 }
 
-// Cancel removes a submitted call that waits, or stops one that runs. The error matches [ErrNotFound] if it has ended.
+// Cancel removes a submitted call that waits, or stops one that runs. If it returns nil, the call ends as cancelled.
+// The error matches [ErrNotFound] if the call had already ended.
 func Cancel(ctx context.Context, id string, options ...CallOption) error {
 	_, err := callHost(ctx, requestAbout(frame.OpCancel, id, options), nil)
 	return err
@@ -126,6 +131,7 @@ func Cancel(ctx context.Context, id string, options ...CallOption) error {
 
 // Selector selects the submitted calls that match all of its fields. The zero value selects all of the app's.
 type Selector struct {
+	// Function is a name as for [Submit], so it may name another app.
 	Function string `json:"function,omitempty"`
 	Group    string `json:"group,omitempty"`
 	// Status is as in [CallStatus].
@@ -193,6 +199,11 @@ func (s Selection) Redrive(ctx context.Context) (int, error) {
 	return s.change(ctx, frame.OpRedriveCalls)
 }
 
+// Delete deletes the results of the calls that have ended, and returns their number. Dead letters stay. The selector must not be empty.
+func (s Selection) Delete(ctx context.Context) (int, error) {
+	return s.change(ctx, frame.OpDeleteCalls)
+}
+
 func (s Selection) change(ctx context.Context, op string) (int, error) {
 	var reply struct{ Affected int }
 	err := s.ask(ctx, op, &reply)
@@ -223,7 +234,8 @@ func (g CallGroup) Counts(ctx context.Context) (n Counts, err error) {
 	return n, err
 }
 
-// Wait returns the counts once none of the group's calls waits or runs. A call must not wait for its own group.
+// Wait returns the counts once none of the group's calls waits or runs. A call may wait for its own group,
+// because the calls that are waiting for others do not count as running.
 func (g CallGroup) Wait(ctx context.Context) (n Counts, err error) {
 	for first := true; err == nil && (first || n.Waiting+n.Running > 0); first = false {
 		err = callJSON(ctx, requestAbout(frame.OpGroup, g.selector.Group, g.options, waitLong), nil, &n)

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/sdk/go/internal/calls"
@@ -21,7 +22,17 @@ const (
 )
 
 // WithGroup says whose work a submitted call or a queue's message is, such as a customer's. The groups of a queue take turns.
-func WithGroup(name string) EventOption { return WithAttribute(frame.OptionGroup, name) }
+// Without this option, it inherits the running call's group within the same app. An empty name means no group.
+func WithGroup(name string) EventOption {
+	chosen := frame.Attribute{Name: frame.OptionGroup, Value: name}
+	if name == "" {
+		chosen = frame.Attribute{Name: frame.OptionNoGroup, Value: "true"}
+	}
+	return func(r *frame.HostRequest) {
+		overridden := func(a frame.Attribute) bool { return a.Name == frame.OptionGroup || a.Name == frame.OptionNoGroup }
+		r.Attributes = append(slices.DeleteFunc(r.Attributes, overridden), chosen)
+	}
+}
 
 // WithPriority lets a submitted call or a queue's message go before, or after, the others that wait.
 func WithPriority(p Priority) EventOption { return WithAttribute(frame.OptionPriority, string(p)) }
@@ -47,7 +58,17 @@ type bulkCall struct {
 // apply to all calls, and those of a call override them. It returns an ID for each call, and "" for one that has not been
 // stored, or whose outcome is unknown. The error then says why. A refused call does not stop the others.
 func SubmitAll(ctx context.Context, name string, calls []Submission, options ...EventOption) (ids []string, _ error) {
-	b := &bulk{name: name, ids: make([]string, 0, len(calls))}
+	receipts, err := SubmitAllWithReceipts(ctx, name, calls, options...)
+	ids = make([]string, len(receipts))
+	for i, receipt := range receipts {
+		ids[i] = receipt.ID
+	}
+	return ids, err
+}
+
+// SubmitAllWithReceipts is like [SubmitAll], but also reports which calls were duplicates.
+func SubmitAllWithReceipts(ctx context.Context, name string, calls []Submission, options ...EventOption) ([]Receipt, error) {
+	b := &bulk{name: name, receipts: make([]Receipt, 0, len(calls))}
 	var err error
 	for i := 0; i < len(calls) && err == nil; i++ {
 		err = b.add(ctx, calls[i].Payload, append(options[:len(options):len(options)], calls[i].Options...))
@@ -55,7 +76,7 @@ func SubmitAll(ctx context.Context, name string, calls []Submission, options ...
 	if err == nil {
 		err = b.flush(ctx)
 	}
-	return b.ids[:len(calls)], errors.Join(append(b.refusals, err)...)
+	return b.receipts[:len(calls)], errors.Join(append(b.refusals, err)...)
 }
 
 // bulk collects the calls of the next request.
@@ -63,7 +84,7 @@ type bulk struct {
 	name     string
 	calls    []bulkCall
 	bytes    int
-	ids      []string
+	receipts []Receipt
 	refusals []error
 }
 
@@ -88,12 +109,12 @@ func (b *bulk) add(ctx context.Context, payload any, options []EventOption) erro
 		b.bytes += size
 		return nil
 	}
-	id, err := Submit(ctx, b.name, payload, options...)
+	receipt, err := SubmitWithReceipt(ctx, b.name, payload, options...)
 	if errors.Is(err, errInvalid) || errors.Is(err, errTooLarge) {
-		b.refusals = append(b.refusals, fmt.Errorf("call %d: %w", len(b.ids), err))
+		b.refusals = append(b.refusals, fmt.Errorf("call %d: %w", len(b.receipts), err))
 		err = nil
 	}
-	b.ids = append(b.ids, id)
+	b.receipts = append(b.receipts, receipt)
 	return err
 }
 
@@ -116,8 +137,9 @@ func (b *bulk) flush(ctx context.Context) error {
 		return nil
 	}
 	var reply struct {
-		IDs     []string
-		Refused []struct{ Reason string }
+		IDs        []string
+		Refused    []struct{ Reason string }
+		Duplicates []struct{ Original string }
 	}
 	if err := callJSON(ctx, &frame.HostRequest{Op: frame.OpSubmitAll, Target: b.name}, map[string]any{"calls": b.calls}, &reply); err != nil {
 		return err
@@ -125,12 +147,21 @@ func (b *bulk) flush(ctx context.Context) error {
 	if len(reply.IDs) != len(b.calls) {
 		return fmt.Errorf("submit %d calls of %s: the reply has %d IDs", len(b.calls), b.name, len(reply.IDs))
 	}
+	// The original of a duplicate may be in this request too. It is then the first call with that ID.
+	firsts := map[string]int{}
+	for _, id := range reply.IDs {
+		firsts[id]++
+	}
+	for _, d := range reply.Duplicates {
+		firsts[d.Original]--
+	}
 	for _, id := range reply.IDs {
 		if id == "" && len(reply.Refused) > 0 {
-			b.refusals = append(b.refusals, fmt.Errorf("call %d: %w", len(b.ids), &Error{Type: frame.ErrorInvalid, Message: reply.Refused[0].Reason, Platform: true}))
+			b.refusals = append(b.refusals, fmt.Errorf("call %d: %w", len(b.receipts), &Error{Type: frame.ErrorInvalid, Message: reply.Refused[0].Reason, Platform: true}))
 			reply.Refused = reply.Refused[1:]
 		}
-		b.ids = append(b.ids, id)
+		b.receipts = append(b.receipts, Receipt{ID: id, Duplicate: firsts[id] <= 0})
+		firsts[id]--
 	}
 	b.calls = nil
 	b.bytes = 0

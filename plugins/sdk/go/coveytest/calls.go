@@ -48,6 +48,20 @@ type call struct {
 	body, output []byte
 	// ended is closed when the running handler has returned.
 	ended chan struct{}
+	// waits counts its handler's waits in progress.
+	waits int
+	// deleted means that its result is gone. Its group still counts it.
+	deleted bool
+}
+
+// cancel ends a waiting call, and marks a running one.
+func (c *call) cancel() {
+	if c.Status == "running" {
+		c.Cancelling = true
+		return
+	}
+	c.Status = "cancelled"
+	c.WaitReason = ""
 }
 
 // Progress returns the values that handlers have reported, as JSON and in order.
@@ -77,9 +91,9 @@ func (p *Platform) submitAllLocked(r request, target string) ([]byte, error) {
 		return nil, failure(frame.ErrorInvalid, "%v", err)
 	}
 	var ids []string
-	var refused []map[string]string
+	var refused, duplicates []map[string]string
 	for _, c := range in.Calls {
-		r := request{op: frame.OpSubmit, body: c.Body, attributes: map[string]string{}, options: map[string]string{contentType: c.ContentType}}
+		r := request{op: frame.OpSubmit, body: c.Body, attributes: map[string]string{}, options: map[string]string{contentType: c.ContentType}, caller: r.caller}
 		reply, err := p.sendLocked(r, target, c.Options)
 		if errors.Is(err, covey.ErrNotFound) {
 			return nil, err
@@ -87,9 +101,12 @@ func (p *Platform) submitAllLocked(r request, target string) ([]byte, error) {
 		if refusal, ok := errors.AsType[*covey.Error](err); ok {
 			refused = append(refused, map[string]string{"reason": refusal.Message})
 		}
+		if reply[frame.OptionDuplicate] != "" {
+			duplicates = append(duplicates, map[string]string{"original": reply[frame.OptionID]})
+		}
 		ids = append(ids, reply[frame.OptionID])
 	}
-	return json.Marshal(map[string]any{"ids": ids, "refused": refused})
+	return json.Marshal(map[string]any{"ids": ids, "refused": refused, "duplicates": duplicates})
 }
 
 // serveCalls serves the operations on submitted calls. A call runs when a handler waits for it or for its group.
@@ -99,9 +116,10 @@ func (p *Platform) serveCalls(ctx context.Context, r request, target string) ([]
 	switch r.op {
 	case frame.OpGroup:
 		s.Group = target
-	case frame.OpListCalls, frame.OpCancelCalls, frame.OpRedriveCalls:
-		if err := json.Unmarshal(r.body, &s); err != nil {
-			return nil, failure(frame.ErrorInvalid, "%v", err)
+	case frame.OpListCalls, frame.OpCancelCalls, frame.OpRedriveCalls, frame.OpDeleteCalls:
+		var err error
+		if s, err = p.selector(r); err != nil {
+			return nil, err
 		}
 	default:
 		id = target
@@ -110,11 +128,12 @@ func (p *Platform) serveCalls(ctx context.Context, r request, target string) ([]
 		return nil, failure(frame.ErrorInvalid, "%s needs the ID of a call or the name of a group", r.op)
 	}
 	if r.options[frame.OptionWait] != "" {
-		for _, c := range p.selected(s, id) {
+		defer p.markWaiting(r.caller.RequestID)()
+		for _, c := range p.selected(r, s, id) {
 			p.run(ctx, c)
 		}
 	}
-	calls := p.selected(s, id)
+	calls := p.selected(r, s, id)
 	if id != "" && len(calls) == 0 {
 		return nil, failure(frame.ErrorNotFound, "there is no call %s", id)
 	}
@@ -123,17 +142,50 @@ func (p *Platform) serveCalls(ctx context.Context, r request, target string) ([]
 	return answerLocked(r.op, calls)
 }
 
+// selector returns the selector in a request's body, with the bare name of its function.
+func (p *Platform) selector(r request) (s covey.Selector, err error) {
+	if err := json.Unmarshal(r.body, &s); err != nil {
+		return s, failure(frame.ErrorInvalid, "%v", err)
+	}
+	if s == (covey.Selector{}) && (r.op == frame.OpCancelCalls || r.op == frame.OpDeleteCalls) {
+		return s, failure(frame.ErrorInvalid, "the selector must not be empty")
+	}
+	if s.Function != "" {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		s.Function, _, err = p.functionLocked(s.Function)
+	}
+	return s, err
+}
+
+// markWaiting notes that the handler of a call waits for other calls, until done is called.
+func (p *Platform) markWaiting(id string) (done func()) {
+	add := func(n int) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if c := p.calls[id]; c != nil {
+			c.waits += n
+		}
+	}
+	add(1)
+	return func() { add(-1) }
+}
+
 func answerLocked(op string, calls []*call) ([]byte, error) {
 	counts := map[string]int{"total": len(calls)}
 	for _, c := range calls {
 		counts[c.Status]++
 		switch {
 		case (op == frame.OpCancel || op == frame.OpCancelCalls) && !c.Done():
-			c.Status = "cancelled"
+			c.cancel()
 			counts["affected"]++
 		case op == frame.OpRedriveCalls && c.Status == "failed":
 			c.Status = "waiting"
 			c.Error = nil
+			c.deleted = false
+			counts["affected"]++
+		case op == frame.OpDeleteCalls && c.Done() && !c.deleted:
+			c.deleted = true
 			counts["affected"]++
 		}
 	}
@@ -153,12 +205,19 @@ func answerLocked(op string, calls []*call) ([]byte, error) {
 }
 
 // selected returns the calls that match a selector and, unless it is empty, an ID. They are in the order of their submission.
-func (p *Platform) selected(s covey.Selector, id string) []*call {
+func (p *Platform) selected(r request, s covey.Selector, id string) []*call {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	calls := slices.SortedFunc(maps.Values(p.calls), func(a, b *call) int { return cmp.Or(cmp.Compare(len(a.ID), len(b.ID)), cmp.Compare(a.ID, b.ID)) })
+	callAwaitsGroup := r.op == frame.OpGroup && r.options[frame.OptionWait] != "" && p.calls[r.caller.RequestID] != nil
 	differs := func(wanted, value string) bool { return wanted != "" && wanted != value }
 	return slices.DeleteFunc(calls, func(c *call) bool {
+		if callAwaitsGroup && c.waits > 0 {
+			return true // calls that wait for their own group must not wait for each other
+		}
+		if c.deleted && r.op != frame.OpGroup && c.Status != "failed" { // a dead letter stays
+			return true
+		}
 		otherError := s.ErrorType != "" && (c.Error == nil || c.Error.Type != s.ErrorType)
 		otherTime := c.Accepted.Before(s.Since) || !s.Until.IsZero() && !c.Accepted.Before(s.Until)
 		other := differs(id, c.ID) || differs(s.Function, c.Function) || differs(s.Group, c.Group)
@@ -172,6 +231,7 @@ func (p *Platform) run(ctx context.Context, c *call) {
 	status, ended := c.Status, c.ended
 	if status == "waiting" {
 		c.Status = "running"
+		c.WaitReason = ""
 		c.ended = make(chan struct{})
 		defer close(c.ended)
 	}
@@ -185,10 +245,16 @@ func (p *Platform) run(ctx context.Context, c *call) {
 	if status != "waiting" {
 		return
 	}
-	output, err := p.invoke(ctx, c.Function, c.body)
+	own := covey.FromContext(ctx)
+	own.RequestID = c.ID
+	own.Function = c.Function
+	own.Group = c.Group
+	output, err := p.invoke(covey.NewContext(ctx, own), c.Function, c.body)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if c.Done() { // it was cancelled meanwhile
+	if c.Cancelling {
+		c.Status = "cancelled"
+		c.Cancelling = false
 		return
 	}
 	c.Status = "succeeded"

@@ -118,6 +118,8 @@ type request struct {
 	op                  string
 	options, attributes map[string]string
 	body                []byte
+	// caller is the call whose handler makes the request.
+	caller covey.Invocation
 }
 
 // Call serves a host call. It is a [covey.Platform], and also suits grpcplugin.WithPlatform. It blocks
@@ -126,7 +128,7 @@ func (p *Platform) Call(ctx context.Context, op, target string, attributes map[s
 	if err := ctx.Err(); err != nil {
 		return nil, nil, err
 	}
-	r := request{op: op, options: map[string]string{}, attributes: map[string]string{}, body: bytes.Clone(payload)}
+	r := request{op: op, options: map[string]string{}, attributes: map[string]string{}, body: bytes.Clone(payload), caller: covey.FromContext(ctx)}
 	for name, value := range attributes {
 		if strings.HasPrefix(name, frame.OptionPrefix) {
 			r.options[name] = value
@@ -138,7 +140,7 @@ func (p *Platform) Call(ctx context.Context, op, target string, attributes map[s
 	case frame.OpInvoke:
 		output, err := p.invoke(ctx, target, r.body)
 		return output, nil, err
-	case frame.OpStatus, frame.OpResult, frame.OpCancel, frame.OpGroup, frame.OpListCalls, frame.OpCancelCalls, frame.OpRedriveCalls:
+	case frame.OpStatus, frame.OpResult, frame.OpCancel, frame.OpGroup, frame.OpListCalls, frame.OpCancelCalls, frame.OpRedriveCalls, frame.OpDeleteCalls:
 		output, err := p.serveCalls(ctx, r, target)
 		return output, nil, err
 	}
@@ -223,6 +225,10 @@ func (p *Platform) sendLocked(r request, target string, o calls.Options) (map[st
 	case !exists:
 		return nil, failure(frame.ErrorNotFound, "there is no %s; pass it to coveytest.New", target)
 	}
+	inherits := (r.op == frame.OpSubmit || kind == "queue") && !strings.Contains(target, "@")
+	if inherits && o.Group == "" && !o.NoGroup {
+		o.Group = r.caller.Group
+	}
 	if covey.Priority(o.Priority) == covey.Normal {
 		o.Priority = ""
 	}
@@ -234,15 +240,23 @@ func (p *Platform) sendLocked(r request, target string, o calls.Options) (map[st
 		Dedup: o.Dedup, Group: o.Group, Priority: covey.Priority(o.Priority), Replace: o.Replace, sent: time.Now(),
 	}
 	at := slices.IndexFunc(p.events[target], func(earlier Event) bool {
-		return e.Dedup != "" && !e.Replace && earlier.Dedup == e.Dedup && time.Since(earlier.sent) < dedupWindow
+		c := p.calls[earlier.ID]
+		freed := c != nil && (c.Status == "cancelled" || c.Cancelling) || time.Since(earlier.sent) >= dedupWindow
+		return e.Dedup != "" && !e.Replace && earlier.Dedup == e.Dedup && !freed
 	})
+	reply := map[string]string{}
+	if at >= 0 && r.op == frame.OpSubmit {
+		reply[frame.OptionDuplicate] = "true"
+	}
 	if at < 0 {
 		p.serial++
 		e.ID = fmt.Sprint("event-", p.serial)
 		at = len(p.events[target])
 		p.addLocked(target, e)
 	}
-	return map[string]string{frame.OptionID: p.events[target][at].ID, frame.OptionPosition: strconv.Itoa(at + 1)}, nil
+	reply[frame.OptionID] = p.events[target][at].ID
+	reply[frame.OptionPosition] = strconv.Itoa(at + 1)
+	return reply, nil
 }
 
 // addLocked records an event, and lets it replace the waiting ones with its key if it asks for that.
@@ -256,7 +270,7 @@ func (p *Platform) addLocked(target string, e Event) {
 		}
 		earlier.ReplacedBy = e.ID
 		if c != nil {
-			c.Status = "cancelled"
+			c.cancel()
 			c.ReplacedBy = e.ID
 		}
 	}
@@ -265,6 +279,9 @@ func (p *Platform) addLocked(target string, e Event) {
 		p.calls[e.ID] = &call{body: e.Body, CallStatus: covey.CallStatus{
 			ID: e.ID, Function: function, Status: "waiting", Group: e.Group, Priority: e.Priority, Key: e.Key, Accepted: e.sent,
 		}}
+		if e.Delay > 0 {
+			p.calls[e.ID].WaitReason = "delayed"
+		}
 	}
 }
 

@@ -5,13 +5,14 @@ const { setTimeout: sleep } = require('node:timers/promises');
 const { CoveyError } = require('./errors.js');
 const { decodeReply, parseText, within } = require('./invoke.js');
 const { callOptions, maxBody, maxBytes, maxCalls, packedType } = require('./options_gen.js');
-const { ask, contentOf, optionsOf } = require('./platform.js');
+const { ask, contentOf, optionsOf, receiptOf } = require('./platform.js');
 
 /**
  * @typedef {object | undefined} Via A Client's cluster, or undefined for the module's functions.
  * @typedef {Record<string, any>} Fields
  * @typedef {{ app?: string, timeout?: number, signal?: AbortSignal, raw?: boolean }} Options
  * @typedef {{ body: Uint8Array, contentType: string, options: [string, unknown][] }} Submission
+ * @typedef {{ id: string, duplicate: boolean }} Receipt
  */
 
 // In milliseconds: the longest wait that a node serves, and the time that its answer may take.
@@ -29,8 +30,8 @@ const platformError = (type, message) => new CoveyError(type, message, { platfor
 /** @type {(via: Via, op: string, target: string, content: typeof nothing, options?: unknown[][], signal?: AbortSignal) => Promise<Fields>} */
 const askJSON = async (via, op, target, content, options, signal) => parseText((await ask(via, op, target, content, options, signal)).body.toString());
 
-/** @type {(via: Via, name: string, payloads: Iterable<unknown>, options?: Fields) => Promise<string[]>} */
-async function submitAll(via, name, payloads, { each, attributes = {}, type, ...common } = {}) {
+/** @type {(via: Via, name: string, payloads: Iterable<unknown>, options?: Fields) => Promise<(string | Receipt)[]>} */
+async function submitAll(via, name, payloads, { each, attributes = {}, type, receipt, ...common } = {}) {
 	if (typeof payloads !== 'object' || payloads instanceof Uint8Array || !(Symbol.iterator in payloads)) {
 		throw new TypeError('payloads must be an array or another iterable; for one payload, use submit');
 	}
@@ -40,28 +41,42 @@ async function submitAll(via, name, payloads, { each, attributes = {}, type, ...
 	});
 	const shared = Object.entries({ ...attributes, type }).filter(([, value]) => value !== undefined).map(([key, value]) => [key, String(value)]);
 	checkAttributes(Object.fromEntries(shared));
-	/** @type {string[]} */
-	const ids = [];
+	/** @type {Receipt[]} */
+	const receipts = [];
 	const refusals = [];
 	try {
 		for (const batch of batches(calls)) {
 			if (batch[0].body.length > maxBody) {
-				ids.push((await ask(via, 'submit', name, batch[0], [...shared, ...batch[0].options])).metadata['covey-id']);
+				receipts.push(receiptOf((await ask(via, 'submit', name, batch[0], [...shared, ...batch[0].options])).metadata));
 				continue;
 			}
 			const fields = batch.map((call) => submission(call.body, call.contentType, Object.fromEntries(call.options)));
 			const body = pack({ attributes: Object.fromEntries(shared), calls: fields }, batch.map((call) => call.body));
 			const answer = await askJSON(via, 'submit-all', name, { body, contentType: packedType });
-			ids.push(...answer.ids);
+			receipts.push(...receiptsOf(answer));
 			refusals.push(...answer.refused ?? []);
 		}
 		if (refusals.length > 0) {
-			throw platformError('InvalidRequest', `${refusals.length} of ${calls.length} calls were refused; the first is number ${ids.indexOf('')}: ${refusals[0].reason}`);
+			const first = receipts.findIndex(({ id }) => id === '');
+			throw platformError('InvalidRequest', `${refusals.length} of ${calls.length} calls were refused; the first is number ${first}: ${refusals[0].reason}`);
 		}
 	} catch (err) {
-		throw Object.assign(/** @type {Error} */ (err), { ids: calls.map((_, i) => ids[i] || undefined) });
+		throw Object.assign(/** @type {Error} */ (err), { ids: calls.map((_, i) => receipts[i]?.id || undefined) });
 	}
-	return ids;
+	return receipt ? receipts : receipts.map(({ id }) => id);
+}
+
+/**
+ * Returns the receipts in the answer to a request with many calls. That of a refused call has an empty id.
+ * @type {(answer: Fields) => Receipt[]}
+ */
+function receiptsOf({ ids, duplicates = [] }) {
+	const receipts = /** @type {string[]} */ (ids).map((id) => ({ id, duplicate: false }));
+	for (const { original } of duplicates) { // The original may be an earlier call of this request.
+		const at = ids.findLastIndex((/** @type {string} */ id, /** @type {number} */ i) => id === original && !receipts[i].duplicate);
+		receipts[at].duplicate = true;
+	}
+	return receipts;
 }
 
 /**
@@ -133,7 +148,7 @@ async function status(via, id, { app } = {}) {
  */
 function statusOf(call) {
 	const renamed = Object.entries(call).map(([name, value]) => [name.replace(/_(.)/g, (_, letter) => letter.toUpperCase()), value]);
-	return { group: '', priority: 'normal', ...Object.fromEntries(renamed) };
+	return { group: '', priority: 'normal', cancelling: false, ...Object.fromEntries(renamed) };
 }
 
 /** @type {(via: Via, id: string, options?: Options) => Promise<unknown>} */
@@ -238,7 +253,7 @@ class Selection {
 			}
 			if ((value ?? '') !== '') {
 				selector[field] = value instanceof Date ? value.toISOString() : String(value);
-			} else if (op !== 'list-calls') {
+			} else if (value === '' || op !== 'list-calls') {
 				throw platformError('InvalidRequest', `the condition ${name} is empty; give it a value, or leave it out`);
 			}
 		}
@@ -260,6 +275,10 @@ class Selection {
 
 	async redrive() {
 		return (await this.#ask('redrive-calls')).affected;
+	}
+
+	async delete() {
+		return (await this.#ask('delete-calls')).affected;
 	}
 }
 
@@ -330,5 +349,6 @@ function statusError(code, body) {
 }
 
 module.exports = {
-	Group, Selection, cancel, checkAttributes, functionError, newFunction, pack, platformError, status, statusError, submission, submitAll, wait,
+	Group, Selection, cancel, checkAttributes, functionError, newFunction, pack, platformError, receiptsOf, status, statusError, submission,
+	submitAll, wait,
 };

@@ -28,6 +28,7 @@ class Context {
 		this.trace = fields.trace ?? '';
 		this.depth = fields.depth ?? 0;
 		this.attributes = fields.attributes ?? {};
+		this.group = fields.group ?? this.attributes['covey-group'] ?? '';
 		this.#inputFile = fields.inputFile;
 		this.#payload = fields.inputFile ? undefined : fields.payload;
 		this.response = { contentType: '', status: 0, attributes: [] };

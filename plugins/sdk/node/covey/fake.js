@@ -6,7 +6,7 @@ const { Context } = require('./context.js');
 const { CoveyError } = require('./errors.js');
 const { decode, encode } = require('./invoke.js');
 const { callOptions, maxDelayMillis, maxGroup, maxKey, maxVersionDelayMillis, priorities, states } = require('./options_gen.js');
-const { cut, withID, withJSON } = require('./remote.js');
+const { cut, withJSON, withReceipt } = require('./remote.js');
 const shared = require('./shared.js');
 
 /**
@@ -31,7 +31,7 @@ class FakeCluster {
 	#handlers;
 	#sources;
 	#stores = new Stores();
-	/** @type {Map<string, { call: Fields, request: Request, accepted: Date, output?: Reply, ended?: Promise<void> }>} */
+	/** @type {Map<string, { call: Fields, request: Request, accepted: Date, output?: Reply, ended?: Promise<void>, waits: number, isDeleted?: boolean }>} */
 	#records = new Map();
 	/** @type {Map<string, Fields>} */
 	#byDedup = new Map();
@@ -56,7 +56,7 @@ class FakeCluster {
 	async ask(context, op, target, body, { contentType = '', attributes = [] }) {
 		const request = { body: Buffer.from(body), contentType, options: Object.fromEntries(attributes) };
 		if ('covey-wait' in request.options) {
-			await this.#finish((call) => (op === 'status' ? call.id : call.group) === target);
+			return withJSON(await this.#wait(context, op, target));
 		}
 		if (op === 'submit' && !context) {
 			checkAttributes(withoutOptions(request.options));
@@ -66,9 +66,9 @@ class FakeCluster {
 			return this.#invoke(target, request);
 		case 'submit':
 		case 'send':
-			return withID(this.#accept(op, target, request).id);
+			return withReceipt(this.#accept(context, op, target, request));
 		case 'submit-all':
-			return withJSON(this.#submitAll(target, request.body));
+			return withJSON(this.#submitAll(context, target, request.body));
 		case 'progress':
 			return this.#progress(context, request.body);
 		case 'status':
@@ -76,7 +76,7 @@ class FakeCluster {
 		case 'result':
 			return this.#find(target).output ?? withJSON(null);
 		case 'cancel':
-			if (this.#change([this.#find(target).call], ['waiting', 'running'], { status: 'cancelled' }) === 0) {
+			if (this.#cancel([this.#find(target).call]) === 0) {
 				throw platformError('NotFound', `call ${target} has ended`);
 			}
 			return withJSON(null);
@@ -86,9 +86,12 @@ class FakeCluster {
 			return withJSON({ items: this.#selected(request).map((call) => this.#status(call.id)) });
 		case 'cancel-calls':
 			demand(request.body.toString() !== '{}', 'the selector must not be empty');
-			return withJSON({ affected: this.#change(this.#selected(request), ['waiting', 'running'], { status: 'cancelled' }) });
+			return withJSON({ affected: this.#cancel(this.#selected(request)) });
+		case 'delete-calls':
+			demand(request.body.toString() !== '{}', 'the selector must not be empty');
+			return withJSON({ affected: this.#delete(this.#selected(request)) });
 		case 'redrive-calls':
-			return withJSON({ affected: this.#change(this.#selected(request), ['failed'], { status: 'waiting', error: undefined, attempts: 0 }) });
+			return withJSON({ affected: this.#redrive(this.#selected(request)) });
 		}
 		this.#need(op, target.split('/', 2).join('/'));
 		return this.#stores.serve(op, target, request);
@@ -113,7 +116,7 @@ class FakeCluster {
 			attributes: withoutOptions(options), status: 'waiting', attempts: 0,
 		};
 		checkOptions(call);
-		this.#records.set(call.id, { call, request, accepted: new Date() });
+		this.#records.set(call.id, { call, request, accepted: new Date(), waits: 0 });
 		return call;
 	}
 
@@ -131,10 +134,14 @@ class FakeCluster {
 		return output;
 	}
 
-	/** @type {(op: string, target: string, request: Request) => Fields} */
-	#accept(op, target, request) {
+	/** @type {(context: any, op: string, target: string, request: Request) => import('./calls.js').Receipt} */
+	#accept(context, op, target, request) {
 		this.#need(op, target);
 		const call = this.#record(target, request);
+		const mayInherit = (op === 'submit' || target.startsWith('queue/')) && !target.includes('@');
+		if (mayInherit && !('covey-no-group' in request.options)) {
+			call.group ??= context?.group || undefined;
+		}
 		if (op === 'send') {
 			limit('the payload', request.body.length, maxBody);
 			const isPlain = !(call.group || call.replace || call.delay) && call.priority === 'normal';
@@ -143,34 +150,35 @@ class FakeCluster {
 		if (call.dedup) {
 			const scope = `${functionOf(target)}:${call.dedup}`;
 			const earlier = this.#byDedup.get(scope);
-			if (earlier && !call.replace) {
-				return earlier;
+			const isTaken = earlier && earlier.status !== 'cancelled' && !earlier.cancelling;
+			if (isTaken && !call.replace) {
+				return { id: earlier.id, duplicate: true };
 			}
 			this.#change(earlier ? [earlier] : [], ['waiting'], { status: 'cancelled', replacedBy: call.id });
 			this.#byDedup.set(scope, call);
 		}
 		(op === 'send' ? this.sent : this.calls).push(call);
-		return call;
+		return { id: call.id, duplicate: false };
 	}
 
-	/** @type {(target: string, packed: Buffer) => Fields} */
-	#submitAll(target, packed) {
+	/** @type {(context: any, target: string, packed: Buffer) => Fields} */
+	#submitAll(context, target, packed) {
 		this.#need('submit', target);
 		let at = packed.indexOf('\n') + 1;
 		const { attributes, calls } = JSON.parse(packed.toString('utf8', 0, at));
 		/** @type {Fields[]} */
 		const refused = [];
-		const ids = /** @type {Fields[]} */ (calls).map((call) => {
+		const receipts = /** @type {Fields[]} */ (calls).map((call) => {
 			const own = [...callOptions].filter(([, { field }]) => field in call).map(([name, { field }]) => [name, call[field]]);
 			const request = { body: packed.subarray(at, at += call.size), contentType: call.content_type, options: { ...attributes, ...Object.fromEntries(own) } };
 			try {
-				return this.#accept('submit', target, request).id;
+				return this.#accept(context, 'submit', target, request);
 			} catch (err) {
 				refused.push({ reason: /** @type {Error} */ (err).message });
-				return '';
+				return { id: '', duplicate: false };
 			}
 		});
-		return { ids, refused };
+		return { ids: receipts.map(({ id }) => id), refused, duplicates: receipts.filter((one) => one.duplicate).map(({ id }) => ({ original: id })) };
 	}
 
 	/** @type {(context: any, body: Buffer) => Reply} */
@@ -186,25 +194,35 @@ class FakeCluster {
 	/** @param {string} id */
 	#find(id) {
 		const record = this.#records.get(id);
-		if (!record) {
+		if (!record || !this.#isKnown(id)) {
 			throw platformError('NotFound', `there is no call ${id}`);
 		}
 		return record;
 	}
 
+	/**
+	 * A call is unknown once its result is deleted, unless it is a dead letter. Its group still counts it.
+	 * @type {(id: string) => boolean}
+	 */
+	#isKnown(id) {
+		const record = this.#records.get(id);
+		return !record?.isDeleted || record.call.status === 'failed';
+	}
+
 	/** @type {(id: string) => Fields} */
 	#status(id) {
-		const { call: { target, status, attempts, group, priority, progress, replacedBy, error }, accepted } = this.#find(id);
+		const { call: { target, status, attempts, group, priority, progress, replacedBy, error, delay, cancelling }, accepted } = this.#find(id);
 		return {
 			id, function: functionOf(target), status, attempts, group, priority, progress, accepted, replaced_by: replacedBy, error_type: error?.type, final: error?.final,
+			cancelling, wait_reason: status === 'waiting' && delay > 0 ? 'delayed' : undefined,
 			error: error && { errorType: error.type, errorMessage: error.message, stackTrace: error.remoteStack.split('\n') },
 		};
 	}
 
-	/** @type {(group: string) => Fields} */
-	#counts(group) {
+	/** @type {(group: string, counts?: (call: Fields) => boolean) => Fields} */
+	#counts(group, counts = () => true) {
 		checkOptions({ target: '', group, priority: 'normal', delay: 0 });
-		const own = this.calls.filter((call) => call.group === group);
+		const own = this.calls.filter((call) => call.group === group && counts(call));
 		return { group, total: own.length, ...Object.fromEntries(states.map((state) => [state, own.filter((call) => call.status === state).length])) };
 	}
 
@@ -212,7 +230,11 @@ class FakeCluster {
 	#selected({ body }) {
 		const { since, until, ...equal } = JSON.parse(body.toString());
 		demand(states.includes(equal.status ?? 'waiting'), `a status is one of ${states.join(', ')}`);
-		return this.calls.filter((call) => {
+		if (equal.function) {
+			this.#need('submit', equal.function);
+			equal.function = functionOf(equal.function);
+		}
+		return this.calls.filter((call) => this.#isKnown(call.id)).filter((call) => {
 			const status = this.#status(call.id);
 			const isTimely = !(status.accepted < new Date(since) || status.accepted >= new Date(until));
 			return isTimely && Object.entries(equal).every(([name, value]) => status[name] === value);
@@ -225,6 +247,44 @@ class FakeCluster {
 	 */
 	#change(calls, from, fields) {
 		return calls.filter((call) => from.includes(call.status)).map((call) => Object.assign(call, fields)).length;
+	}
+
+	/**
+	 * Ends the calls that wait, marks those that run, and returns how many.
+	 * @type {(calls: Fields[]) => number}
+	 */
+	#cancel(calls) {
+		return this.#change(calls, ['waiting'], { status: 'cancelled' }) + this.#change(calls, ['running'], { cancelling: true });
+	}
+
+	/** @type {(calls: Fields[]) => number} */
+	#redrive(calls) {
+		calls.filter((call) => call.status === 'failed').forEach((call) => delete this.#find(call.id).isDeleted);
+		return this.#change(calls, ['failed'], { status: 'waiting', error: undefined, attempts: 0 });
+	}
+
+	/** @type {(calls: Fields[]) => number} */
+	#delete(calls) {
+		const ended = calls.filter((call) => !['waiting', 'running'].includes(call.status)).map((call) => this.#find(call.id));
+		return ended.filter((record) => !record.isDeleted).map((record) => Object.assign(record, { isDeleted: true })).length;
+	}
+
+	/**
+	 * Serves a wait for a call or a group. Handlers that wait for their own group do not wait for each other.
+	 * @type {(context: any, op: string, target: string) => Promise<Fields>}
+	 */
+	async #wait(context, op, target) {
+		const own = this.#records.get(context?.requestId);
+		/** @type {(call: Fields) => boolean} */
+		const wanted = (call) => op === 'status' ? call.id === target : call.group === target && !(own && this.#records.get(call.id)?.waits);
+		const waiter = own ?? { waits: 0 };
+		waiter.waits++;
+		try {
+			await this.#finish(wanted);
+			return op === 'status' ? this.#status(target) : this.#counts(target, wanted);
+		} finally {
+			waiter.waits--;
+		}
 	}
 
 	/**
@@ -278,9 +338,9 @@ class FakeCluster {
 		call.attempts++;
 		record.ended = answer(call, record.request, handler).then((output) => {
 			record.output = output;
-			this.#change([call], ['running'], { status: 'succeeded' });
-		}, (err) => {
-			this.#change([call], ['running'], { status: 'failed', error: asReported(err) });
+			return { status: 'succeeded' };
+		}, (err) => ({ status: 'failed', error: asReported(err) })).then((outcome) => {
+			Object.assign(call, call.cancelling ? { status: 'cancelled', cancelling: false } : outcome);
 		});
 		return record.ended;
 	}
@@ -351,7 +411,8 @@ const payloadOf = ({ body, contentType }) => body.length === 0 && !contentType.s
 
 /** @type {(call: Fields, request: Request, handler: Handler) => Promise<Reply>} */
 async function answer(call, request, handler) {
-	const context = new Context({ requestId: call.id, function: call.target, contentType: request.contentType, attributes: call.attributes, payload: request.body });
+	const { id: requestId, group, attributes } = call;
+	const context = new Context({ requestId, function: call.target, contentType: request.contentType, group, attributes, payload: request.body });
 	const result = await shared.storage.run(context, () => handler(payloadOf(request), context));
 	let output;
 	try {

@@ -56,6 +56,8 @@ export class Context {
 	readonly depth: number;
 	/** Request metadata, such as the HTTP method and path. */
 	readonly attributes: Record<string, string>;
+	/** The call's group, or "". The calls and messages that the handler submits inherit it. */
+	readonly group: string;
 	/** The name of the file or the object that `covey map` has sent, below the folder of its inputs, or empty. */
 	readonly inputName: string;
 	/** The raw input, in memory. */
@@ -126,13 +128,13 @@ export interface EventOptions {
 	type?: string;
 	/** Those with the same key run one at a time, in order. */
 	key?: string;
-	/** Further ones with the same id are dropped for ten minutes. */
+	/** Further ones with the same id are dropped for ten minutes. Cancelling a call frees its id. */
 	dedup?: string;
 	/** Takes the place of the waiting one with the same `dedup` instead. This and the next three are for calls and queues. */
 	replace?: boolean;
 	/** Milliseconds before it may begin, or the time at which it may. */
 	delay?: number | Date;
-	/** Whose work it is, such as a customer's. Groups take turns. */
+	/** Whose work it is, such as a customer's. Groups take turns. In a handler, the default is the call's own group, and "" means none. */
 	group?: string;
 	priority?: Priority;
 	/** Metadata that triggers can filter on and functions can read. */
@@ -205,6 +207,20 @@ export function table(name: string): Store;
 /** An object bucket. */
 export function bucket(name: string): Bucket;
 
+/** Confirms a submitted call. */
+export interface Receipt {
+	id: string;
+	/** An earlier call had the same `dedup`, so this one does not run. `id` is then that of the earlier call. */
+	duplicate: boolean;
+}
+
+/** Makes a submission resolve to a receipt instead of an id. */
+export interface WithReceipt {
+	receipt: true;
+}
+
+/** With `receipt: true`, it also says whether the call was a duplicate. */
+export function submit<In = Payload>(name: string, payload: In, options: EventOptions & WithReceipt): Promise<Receipt>;
 /**
  * Invokes a function asynchronously and resolves to the call's id once it is persisted.
  * The call survives a restart of every node and is retried on failure.
@@ -216,6 +232,8 @@ export interface SubmitAllOptions<In> extends Omit<EventOptions, 'dedup' | 'repl
 	each?: (payload: In) => Omit<EventOptions, 'attributes' | 'type'>;
 }
 
+/** With `receipt: true`, it also says which calls were duplicates. */
+export function submitAll<In = Payload>(name: string, payloads: Iterable<In>, options: SubmitAllOptions<In> & WithReceipt): Promise<Receipt[]>;
 /** Submits one call for each payload, up to 256 in a request, and resolves to their ids. If some are not stored, see `CoveyError.ids`. */
 export function submitAll<In = Payload>(name: string, payloads: Iterable<In>, options?: SubmitAllOptions<In>): Promise<string[]>;
 
@@ -226,6 +244,10 @@ export interface Status<Progress = any> {
 	id: string;
 	function: string;
 	status: State;
+	/** Why a waiting call is not due yet. */
+	waitReason?: 'delayed' | 'retrying';
+	/** The running call has been cancelled, and ends as "cancelled" once its handler has stopped. */
+	cancelling: boolean;
 	attempts: number;
 	group: string;
 	priority: Priority;
@@ -261,13 +283,14 @@ export function status<Progress = any>(id: string, options?: AppOption): Promise
  */
 export function wait<Out = any>(id: string, options?: WaitOptions & AppOption & { raw?: boolean }): Promise<Out>;
 
-/** Removes a submitted call that waits, or stops one that runs. Resolves to false if it has already succeeded or failed. */
+/** Removes a submitted call that waits, or stops one that runs. Resolves to true if it ends as cancelled, and to false if it had succeeded or failed. */
 export function cancel(id: string, options?: AppOption): Promise<boolean>;
 
 /** In a handler, shows a JSON value of up to 4 KiB in the call's status. Each report costs about as much as a table's write. */
 export function progress(value: unknown): Promise<void>;
 
 export interface Conditions {
+	/** A name as for `submit`, so it may name another app. */
 	function?: string;
 	group?: string;
 	status?: State;
@@ -283,6 +306,8 @@ export interface Selection {
 	cancel(): Promise<number>;
 	/** Runs the calls that have failed again, under their ids, and resolves to how many. */
 	redrive(): Promise<number>;
+	/** Deletes the results of the calls that have ended, and resolves to how many. Dead letters stay. */
+	delete(): Promise<number>;
 }
 
 export type Counts = Record<State | 'total', number>;
@@ -303,7 +328,9 @@ export function select(conditions: Conditions, options?: AppOption): Selection;
 /** One function, with the types of its input and its result. */
 export interface TypedFunction<In, Out> {
 	invoke(payload: In, options?: Omit<InvokeOptions, 'raw'>): Promise<Out>;
+	submit(payload: In, options: EventOptions & WithReceipt): Promise<Receipt>;
 	submit(payload: In, options?: EventOptions): Promise<string>;
+	submitAll(payloads: Iterable<In>, options: SubmitAllOptions<In> & WithReceipt): Promise<Receipt[]>;
 	submitAll(payloads: Iterable<In>, options?: SubmitAllOptions<In>): Promise<string[]>;
 	status(id: string): Promise<Status>;
 	wait(id: string, options?: WaitOptions): Promise<Out>;
@@ -359,6 +386,7 @@ export interface FakeCall extends Omit<EventOptions, 'type' | 'contentType'> {
 	attempts: number;
 	progress?: any;
 	error?: CoveyError;
+	cancelling?: boolean;
 	replacedBy?: string;
 }
 

@@ -7,11 +7,12 @@ const { CoveyError } = require('./errors.js');
 const { maxBody, maxBytes, maxCalls } = require('./options_gen.js');
 
 /**
+ * @typedef {import('./calls.js').Receipt} Receipt
  * @typedef {{
  *   app: string, target: string, body: Buffer, options: Record<string, string>,
- *   submitAlone(): Promise<string>, submitTogether(all: any[]): Promise<(string | Error)[]>,
+ *   submitAlone(): Promise<Receipt>, submitTogether(all: any[]): Promise<(Receipt | Error)[]>,
  * }} Operation
- * @typedef {{ operation: Operation, cost: number, keys: string[], resolve: (id: string) => void, reject: (err: unknown) => void }} Call
+ * @typedef {{ operation: Operation, cost: number, keys: string[], resolve: (receipt: Receipt) => void, reject: (err: unknown) => void }} Call
  */
 
 // The longest that a submission waits for the request before it, which may be far away or stuck.
@@ -25,8 +26,8 @@ class Merger {
 	#lines = new Map();
 
 	/**
-	 * Resolves to the call's ID once it is stored.
-	 * @type {(operation: Operation) => Promise<string>}
+	 * Resolves to the call's receipt once it is stored.
+	 * @type {(operation: Operation) => Promise<Receipt>}
 	 */
 	submit(operation) {
 		const name = `${operation.app}/${operation.target}`;
@@ -129,7 +130,7 @@ class Line {
 		}
 		try {
 			const outcomes = calls.length === 1 ? [await operation.submitAlone()] : await operation.submitTogether(calls.map((call) => call.operation));
-			outcomes.forEach((outcome, i) => typeof outcome === 'string' ? calls[i].resolve(outcome) : calls[i].reject(outcome));
+			outcomes.forEach((outcome, i) => outcome instanceof Error ? calls[i].reject(outcome) : calls[i].resolve(outcome));
 		} catch (err) {
 			calls.forEach((call, i) => call.reject(i > 0 && err instanceof CoveyError ? new CoveyError(err.type, err.message, { ...err }) : err));
 		}

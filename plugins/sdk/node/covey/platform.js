@@ -32,7 +32,7 @@ function optionsOf({ type, key, dedup, delay, group, priority, replace, attribut
 	}
 	return [
 		...Object.entries(attributes), ['type', type], ['covey-key', key], ['covey-dedup', dedup], ['covey-delay', delayMs && Math.round(delayMs)],
-		['covey-group', group], ['covey-priority', priority], ['covey-replace', replace ? 'true' : undefined],
+		group === '' ? ['covey-no-group', 'true'] : ['covey-group', group], ['covey-priority', priority], ['covey-replace', replace ? 'true' : undefined],
 	];
 }
 
@@ -42,11 +42,15 @@ function contentOf(payload, { contentType }) {
 	return { body: encoded.body, contentType: contentType ?? encoded.contentType };
 }
 
-// enqueue submits an event or asynchronous call and resolves to its id.
+// enqueue submits an event or asynchronous call and resolves to its id, or to its receipt if a call's options ask for that.
 async function enqueue(remote, op, target, payload, options = {}) {
 	const { metadata } = await ask(remote, op, target, contentOf(payload, options), optionsOf(options));
-	return metadata['covey-id'] ?? '';
+	const receipt = receiptOf(metadata);
+	return op === 'submit' && options.receipt ? receipt : receipt.id;
 }
+
+/** @type {(metadata: Record<string, string>) => { id: string, duplicate: boolean }} */
+const receiptOf = (metadata) => ({ id: metadata['covey-id'] ?? '', duplicate: metadata['covey-duplicate'] === 'true' });
 
 class Source {
 	#remote;
@@ -265,4 +269,4 @@ async function progress(value) {
 	await ask(undefined, 'progress', '', { body: Buffer.from(strictJSON(value)), contentType: 'application/json' });
 }
 
-module.exports = { Client, ask, contentOf, operationsOn, optionsOf, progress };
+module.exports = { Client, ask, contentOf, operationsOn, optionsOf, progress, receiptOf };

@@ -1,7 +1,7 @@
 // Serves the SDK's operations outside a function, by turning each into a request to the HTTP API.
 'use strict';
 
-const { checkAttributes, pack, platformError, statusError, submission } = require('./calls.js');
+const { checkAttributes, pack, platformError, receiptsOf, statusError, submission } = require('./calls.js');
 const { Merger } = require('./merge.js');
 const { callOptions, packedType } = require('./options_gen.js');
 const { find } = require('./settings.js');
@@ -9,6 +9,7 @@ const { Transport, errorOf, newID, newIDs, quick, slow } = require('./transport.
 
 /**
  * @typedef {import('./transport.js').Request} Request
+ * @typedef {import('./calls.js').Receipt} Receipt
  * @typedef {Record<string, any>} Fields
  * @typedef {{ transport: Transport, merger: Merger }} Cluster
  * @typedef {{ body: Buffer, contentType?: string, attributes?: [string, string][] }} Reply
@@ -63,7 +64,7 @@ class Remote {
 			return operation.run(op);
 		}
 		checkAttributes(operation.attributes);
-		return withID(await this.#cluster.merger.submit(operation));
+		return withReceipt(await this.#cluster.merger.submit(operation));
 	}
 }
 
@@ -91,6 +92,9 @@ class Operation {
 				this.app = value || app;
 				continue;
 			}
+			if (name === 'covey-no-group') { // Only a function's calls inherit a group.
+				continue;
+			}
 			this.options[name] = value;
 			if (!callOptions.has(name)) {
 				this.attributes = { ...this.attributes, [name]: value };
@@ -105,7 +109,6 @@ class Operation {
 
 	/** @type {(op: string) => Promise<Reply>} */
 	async run(op) {
-		const document = () => JSON.parse(this.body.toString());
 		switch (op) {
 		case 'invoke':
 			return this.invoke();
@@ -114,7 +117,7 @@ class Operation {
 			return withJSON(await this.store(JSON.parse(this.body.toString('utf8', 0, end)), [this.body.subarray(end + 1)]));
 		}
 		case 'send':
-			return withID(await this.send());
+			return withReceipt({ id: await this.send(), duplicate: false });
 		case 'status':
 			return this.watch('invocations', { response: Number(this.options['covey-wait']) > 0 });
 		case 'group':
@@ -124,13 +127,24 @@ class Operation {
 		case 'cancel':
 			return this.perform({ method: 'DELETE', path: this.path(['invocations', this.target]), repeat: 'safe' });
 		case 'list-calls':
-			return this.perform({ method: 'GET', path: this.path(['invocations'], { ...document(), marker: this.options['covey-after'] }), repeat: 'reads' });
+			return this.perform({ method: 'GET', path: this.path(['invocations'], { ...this.selector(), marker: this.options['covey-after'] }), repeat: 'reads' });
 		case 'cancel-calls':
-			return withJSON(await this.post(['invocations', 'cancel'], document(), { repeat: 'safe', seconds: slow }));
+		case 'delete-calls':
+			return withJSON(await this.post(['invocations', cut(op, '-')[0]], this.selector(), { repeat: 'safe', seconds: slow }));
 		case 'redrive-calls': // A repeat would also redrive the calls that have failed again meanwhile.
-			return withJSON(await this.post(['invocations', 'redrive'], document(), { repeat: 'never', seconds: slow }));
+			return withJSON(await this.post(['invocations', 'redrive'], this.selector(), { repeat: 'never', seconds: slow }));
 		}
 		return this.item(op);
+	}
+
+	/**
+	 * Returns the selector in the body, and switches to the app that its function names.
+	 * @returns {Fields}
+	 */
+	selector() {
+		const selector = JSON.parse(this.body.toString());
+		this.app = /@([^:]+)/.exec(selector.function ?? '')?.[1] ?? this.app;
+		return selector;
 	}
 
 	/** @type {(segments: string[], query?: Fields) => string} */
@@ -163,7 +177,7 @@ class Operation {
 		return name;
 	}
 
-	/** @type {(headers: Record<string, string>, how: Pick<Request, 'repeat' | 'seconds' | 'lane'>) => Promise<import('./endpoint.js').Response>} */
+	/** @type {(headers: Record<string, string>, how: Pick<Request, 'id' | 'repeat' | 'seconds' | 'lane'>) => Promise<import('./endpoint.js').Response>} */
 	call(headers, how) {
 		const [name, qualifier] = cut(this.target, ':');
 		const path = this.path(['functions', this.name(name), 'invocations'], { qualifier });
@@ -178,12 +192,12 @@ class Operation {
 		return withContent(response);
 	}
 
-	/** @returns {Promise<string>} */
+	/** @returns {Promise<Receipt>} */
 	async submitAlone() {
 		/** @type {Record<string, string>} */
 		const headers = {};
 		for (const [name, { header }] of callOptions) {
-			if (header && name in this.options) {
+			if (name in this.options) {
 				headers[header] = this.options[name];
 			}
 		}
@@ -191,7 +205,9 @@ class Operation {
 			if (this.attributes !== none) {
 				headers['X-Covey-More-Attributes'] = new URLSearchParams(this.attributes).toString();
 			}
-			return JSON.parse((await this.call({ ...headers, 'X-Covey-Async': 'true' }, { repeat: 'safe' })).body.toString()).id;
+			const own = newID();
+			const { id, duplicate = false } = JSON.parse((await this.call({ ...headers, 'X-Covey-Async': 'true' }, { id: own, repeat: 'safe' })).body.toString());
+			return { id, duplicate: duplicate && id !== own }; // With the request's own ID, the earlier call is only its first attempt.
 		}
 		// The request for many calls is JSON, which holds any key.
 		const [outcome] = await this.submitTogether([this]);
@@ -202,17 +218,18 @@ class Operation {
 	}
 
 	/**
-	 * Stores the calls of operations with this one's target, and resolves to the ID or the error of each.
-	 * @type {(operations: Operation[]) => Promise<(string | Error)[]>}
+	 * Stores the calls of operations with this one's target, and resolves to the receipt or the error of each.
+	 * @type {(operations: Operation[]) => Promise<(Receipt | Error)[]>}
 	 */
 	async submitTogether(operations) {
 		const calls = operations.map(({ body, contentType, options, attributes }) => {
 			const call = submission(body, contentType, options);
 			return attributes === none ? call : { ...call, attributes };
 		});
-		const { ids, refused = [] } = await this.store({ calls }, operations.map(({ body }) => body));
+		const answer = await this.store({ calls }, operations.map(({ body }) => body));
+		const { refused } = answer;
 		let next = 0; // The refusals are in the order of the calls.
-		return /** @type {string[]} */ (ids).map((id) => id || errorOf({ code: refused[next].code, detail: refused[next++].reason, resend: 'no' }));
+		return receiptsOf(answer).map((receipt) => receipt.id ? receipt : errorOf({ code: refused[next].code, detail: refused[next++].reason, resend: 'no' }));
 	}
 
 	/**
@@ -272,11 +289,11 @@ function cut(text, separator) {
 	return at < 0 ? [text, ''] : [text.slice(0, at), text.slice(at + 1)];
 }
 
-/** @type {(id: string) => Reply} */
-const withID = (id) => ({ body: empty, attributes: [['covey-id', id]] });
+/** @type {(receipt: Receipt) => Reply} */
+const withReceipt = ({ id, duplicate }) => ({ body: empty, attributes: [['covey-id', id], ['covey-duplicate', String(duplicate)]] });
 /** @type {(value: unknown) => Reply} */
 const withJSON = (value) => ({ body: Buffer.from(JSON.stringify(value)) });
 /** @type {(response: import('./endpoint.js').Response) => Reply} */
 const withContent = ({ body, headers }) => ({ body, contentType: headers['content-type'] ?? '' });
 
-module.exports = { Remote, cut, fromEnvironment: new Remote({}), withID, withJSON };
+module.exports = { Remote, cut, fromEnvironment: new Remote({}), withJSON, withReceipt };

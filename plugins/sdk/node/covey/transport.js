@@ -13,6 +13,7 @@ const { CoveyError } = require('./errors.js');
  * @typedef {import('./endpoint.js').Response} Response
  *
  * @typedef {object} Request It may take several attempts. They share an id, by which the cluster recognizes a repeat.
+ * @property {string} [id] The default is a new one.
  * @property {string} method
  * @property {string} path
  * @property {Record<string, string>} [headers]
@@ -91,7 +92,7 @@ class Transport {
 	 * @type {(request: Request, signal?: AbortSignal) => Promise<Response>}
 	 */
 	async perform(request, signal) {
-		const id = newID();
+		const id = request.id ?? newID();
 		/** @type {Endpoint[]} */
 		let tried = []; // in this round over all nodes
 		let lost = ''; // why an earlier attempt may have run

@@ -153,6 +153,15 @@ test('a fake cluster shows each call, and runs it on request', async (t) => {
 	assert.deepEqual(cluster.calls.map((call) => [call.status, call.error?.type, call.progress]).at(-1), ['failed', 'BadResult', 'working']);
 });
 
+test('a cancelled call runs until its handler stops', async (t) => {
+	const seen = [];
+	const report = async (_, { requestId }) => seen.push(await covey.cancel(requestId), await covey.status(requestId));
+	const cluster = covey.fakeCluster({ functions: { report } });
+	t.after(() => cluster.close());
+	await assert.rejects(covey.wait(await submit('report')), { type: 'Cancelled' });
+	assert.deepEqual([seen[0], seen[1].status, seen[1].cancelling], [true, 'running', true]);
+});
+
 test('the name of a group selects no app', async (t) => {
 	const cluster = covey.fakeCluster({ functions: { report: () => 1 } });
 	t.after(() => cluster.close());

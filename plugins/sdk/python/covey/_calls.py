@@ -11,7 +11,7 @@ from base64 import b64decode
 from ._errors import Cancelled, Error, NotFound, NotStarted, Timeout
 from ._host import Reply, encode
 from ._options_gen import MAX_BODY, MAX_BYTES, MAX_CALLS, OPTIONS, PACKED_TYPE
-from ._platform import Operations, _delay_millis, _millis, _options, _sync_and_async
+from ._platform import CallID, Operations, _call_id, _call_options, _millis, _options, _sync_and_async
 
 TYPE_CHECKING = False  # Importing typing would slow a function's first call.
 if TYPE_CHECKING:
@@ -27,7 +27,9 @@ if TYPE_CHECKING:
 _MAX_WAIT, _ANSWER_TIME = 30.0, 1.0
 _ENDED = ("succeeded", "failed", "cancelled")
 # The API leaves these fields of a status out while they have these values.
-_STATUS_DEFAULTS = {"group": "", "priority": "normal", "progress": None, "error": None, "reason": "", "replaced_by": ""}
+_STATUS_DEFAULTS = {
+    "group": "", "priority": "normal", "progress": None, "error": None, "reason": "", "replaced_by": "", "wait_reason": "", "cancelling": False,
+}
 
 
 class Client(Operations):
@@ -64,7 +66,7 @@ class Client(Operations):
         delay: float | timedelta | datetime | None = None,
         attributes: Mapping[str, object] | None = None,
         each: Callable[[Any], Mapping[str, Any]] | None = None,
-    ) -> Steps[list[str]]:
+    ) -> Steps[list[CallID]]:
         """Submit one call for each payload, up to 256 in a request, and return their ids.
 
         The options are those of submit. each returns further ones for a payload, such as its dedup or its group.
@@ -75,23 +77,23 @@ class Client(Operations):
         check_attributes(dict(_options(attributes)))
         common = {"group": group, "priority": priority, "key": key, "delay": delay}
         calls = [_Submission(payload, **{**common, **(each(payload) if each else {})}) for payload in payloads]
-        ids: list[str | None] = []
+        ids: list[CallID | None] = []
         refusals = []
         try:
             for batch in _batches(calls):
                 if len(batch[0].body) > MAX_BODY:
                     reply = yield "submit", name, batch[0].body, batch[0].content_type, batch[0].options(attributes)
-                    ids.append(reply.attributes["covey-id"])
+                    ids.append(_call_id(reply))
                     continue
                 request = {"attributes": dict(_options(attributes)), "calls": [call.fields() for call in batch]}
                 answer = (yield "submit-all", name, pack(request, [call.body for call in batch]), PACKED_TYPE, ()).json()
-                ids += [id_ or None for id_ in answer["ids"]]
+                ids += call_ids(answer)
                 refusals += answer.get("refused", ())
             if refusals:
                 first = f"the first is number {ids.index(None)}: {refusals[0]['reason']}"
                 raise Error("InvalidRequest", f"{len(refusals)} of {len(calls)} calls were refused; {first}", platform=True)
         except Error as err:
-            err.ids = ids + [None] * (len(calls) - len(ids))
+            err.ids = [*ids, *[None] * (len(calls) - len(ids))]
             raise
         return [id_ for id_ in ids if id_]
 
@@ -128,7 +130,7 @@ class Client(Operations):
     wait, await_ = _sync_and_async(_wait)
 
     def _cancel(self, id: str, *, app: str | None = None) -> Steps[bool]:
-        """Remove a submitted call that waits, or stop one that runs. Return False if it has already succeeded or failed."""
+        """Remove a submitted call that waits, or stop one that runs. Return whether it ends as cancelled."""
         try:
             yield "cancel", id, b"", "", _options(None, app=app)
         except NotFound:  # It may also be that the answer to a first attempt was lost.
@@ -171,7 +173,7 @@ class Selection:
         for name, value in self._conditions.items():
             if value is not None and value != "":
                 selector[name] = value.astimezone().isoformat() if hasattr(value, "astimezone") else str(value)
-            elif op != "list-calls":  # One customer's calls must not become everyone's.
+            elif value is not None or op != "list-calls":  # One customer's calls must not become everyone's.
                 raise Error("InvalidRequest", f"the condition {name} is {value!r}; give it a value, or leave it out", platform=True)
         reply = yield op, "", json.dumps(selector).encode(), "application/json", _options(None, app=self._app, after=after)
         return reply.json()
@@ -206,6 +208,12 @@ class Selection:
         return (yield from self._ask("redrive-calls"))["affected"]
 
     redrive, aredrive = _sync_and_async(_redrive)
+
+    def _delete(self) -> Steps[int]:
+        """Delete the results of the calls that have ended, and return how many. Dead letters stay."""
+        return (yield from self._ask("delete-calls"))["affected"]
+
+    delete, adelete = _sync_and_async(_delete)
 
 
 class Group(Selection):
@@ -286,13 +294,10 @@ def check_attributes(attributes: Mapping[str, str]) -> None:
 class _Submission:
     """One call of submit_all."""
 
-    def __init__(
-        self, payload: object, *, group: object, priority: object, key: object, delay: object, dedup: object = None, replace: bool = False
-    ) -> None:
+    def __init__(self, payload: object, **options: Any) -> None:
         self.body, content_type = encode(payload)
         self.content_type = content_type or "application/octet-stream"
-        delay_ms = _delay_millis(delay)
-        self._options = _options(None, group=group, priority=priority, key=key, dedup=dedup, delay=delay_ms, replace=replace and "true" or None)
+        self._options = _call_options(None, **options)
 
     def options(self, attributes: Mapping[str, object] | None) -> list[tuple[str, str]]:
         return _options(attributes) + self._options
@@ -314,6 +319,17 @@ def submission(body: bytes, content_type: str, options: Mapping[str, str]) -> Fi
 def pack(head: Fields, payloads: Iterable[bytes]) -> bytes:
     """Return a request with many calls: a line of JSON, and then their payloads."""
     return b"".join([json.dumps(head, separators=(",", ":")).encode(), b"\n", *payloads])
+
+
+def call_ids(answer: Fields) -> list[CallID | None]:
+    """Return the ids in the answer to a request with many calls, with None for a refused call."""
+    ids = [CallID(id_) if id_ else None for id_ in answer["ids"]]
+    originals = [call["original"] for call in answer.get("duplicates", ())]
+    for id_ in reversed(ids):  # The original of a duplicate may be an earlier call of this request.
+        if id_ and id_ in originals:
+            originals.remove(id_)
+            id_.duplicate = True
+    return ids
 
 
 def _batches(calls: list[_Submission]) -> Iterator[list[_Submission]]:

@@ -111,6 +111,11 @@ class Context:
         return self.request_id
 
     @property
+    def group(self) -> str:
+        """The call's group, or empty. The calls and messages that the handler submits inherit it."""
+        return self.attributes.get("covey-group", "")
+
+    @property
     def input_name(self):
         """The name of the file or the object that `covey map` has sent, below the folder of its inputs, or empty."""
         return self.attributes.get("covey-input-name", "")

@@ -20,7 +20,7 @@ from . import _host
 from ._calls import check_attributes
 from ._context import Context, _current
 from ._errors import Error, NotFound
-from ._host import Reply, encode
+from ._host import Reply, encode, receipt
 from ._options_gen import MAX_DELAY_MILLIS, MAX_GROUP, MAX_KEY, MAX_VERSION_DELAY_MILLIS, OPTIONS, PRIORITIES, STATES
 
 Handler = Callable[[Any, Any], Any]
@@ -51,9 +51,21 @@ class Call:
     progress: Any = None
     error: Error | None = None
     replaced_by: str = ""
+    cancelling: bool = False
     accepted: datetime = field(default_factory=lambda: datetime.now(timezone.utc), repr=False)
     _input: Reply = field(default=Reply(), repr=False)
     _output: Reply = field(default=Reply(), repr=False)
+    _waits: int = field(default=0, repr=False)  # how many waits its handler has in progress
+    _is_deleted: bool = field(default=False, repr=False)  # Its result is gone, but its group still counts it.
+
+    def _cancel(self) -> None:
+        if self.status == "running":
+            self.cancelling = True
+        else:
+            self.status = "cancelled"
+
+    def _is_known(self) -> bool:
+        return not self._is_deleted or self.status == "failed"  # A dead letter stays.
 
 
 class Cluster:
@@ -105,12 +117,14 @@ class Cluster:
         if op == "invoke":
             return self._invoke(target, request)
         if op in ("status", "group") and "covey-wait" in request.attributes:
-            self._finish(lambda call: (call.id if op == "status" else call.group) == target, request)
+            return Reply(json.dumps(self._wait(op, target, request, context)).encode())
         if op == "submit" and context is None:
             check_attributes({name: value for name, value in options if name not in _OPTIONS})
         with self._lock:
             if op in ("submit", "send"):
-                return Reply(b"", "", {"covey-id": self._accept(op, target, request).id})
+                return receipt(*self._accept(op, target, request, context))
+            if op == "submit-all":
+                return Reply(json.dumps(self._submit_all(target, request, context)).encode())
             if op == "progress":
                 return self._progress(context, request)
             if op == "result":
@@ -156,9 +170,13 @@ class Cluster:
             raise call.error
         return call._output
 
-    def _accept(self, op: str, target: str, request: Reply) -> Call:
+    def _accept(self, op: str, target: str, request: Reply, context: Any) -> tuple[str, bool]:
+        """Store a call or an event. Return its id, and whether it was a duplicate."""
         self._need(op, target)
         call = self._new(target, request)
+        may_inherit = (op == "submit" or target.startswith("queue/")) and "@" not in target
+        if context and may_inherit and "covey-no-group" not in request.attributes:
+            call.group = call.group or context.group or None
         _check(call)
         if op == "send":
             _limit("the payload", len(request), _MAX_BODY)
@@ -167,8 +185,9 @@ class Cluster:
         if call.dedup:
             scope = target.partition(":")[0], call.dedup
             earlier = self._by_dedup.get(scope)
-            if earlier and not call.replace:
-                return earlier
+            is_taken = earlier and earlier.status != "cancelled" and not earlier.cancelling
+            if earlier and is_taken and not call.replace:
+                return earlier.id, True
             if earlier and earlier.status == "waiting":
                 earlier.status, earlier.replaced_by = "cancelled", call.id
             self._by_dedup[scope] = call
@@ -177,12 +196,12 @@ class Cluster:
         else:
             self.calls.append(call)
             self._by_id[call.id] = call
-        return call
+        return call.id, False
 
-    def _submit_all(self, target: str, request: Reply) -> Any:
+    def _submit_all(self, target: str, request: Reply, context: Any) -> Any:
         self._need("submit", target)
         names = {field: name for name, (field, _, _) in OPTIONS.items()}
-        ids, refused = [], []
+        ids, refused, duplicates = [], [], []
         payloads = io.BytesIO(request)
         together = json.loads(payloads.readline())
         for fields in together["calls"]:
@@ -190,11 +209,14 @@ class Cluster:
             content_type = fields.pop("content_type")
             options = {**together["attributes"], **{names[name]: value for name, value in fields.items()}}
             try:
-                ids.append(self._accept("submit", target, Reply(body, content_type, options)).id)
+                id_, is_duplicate = self._accept("submit", target, Reply(body, content_type, options), context)
             except Error as err:
-                ids.append("")
+                id_, is_duplicate = "", False
                 refused.append({"reason": err.message})
-        return {"ids": ids, "refused": refused}
+            ids.append(id_)
+            if is_duplicate:
+                duplicates.append({"original": id_})
+        return {"ids": ids, "refused": refused, "duplicates": duplicates}
 
     def _item(self, op: str, target: str, request: Reply) -> Reply:
         kind, name, key = target.split("/", 2)
@@ -213,14 +235,16 @@ class Cluster:
         return Reply()
 
     def _find(self, id_: str) -> Call:
-        if id_ not in self._by_id:
+        if id_ not in self._by_id or not self._by_id[id_]._is_known():
             raise NotFound(f"there is no call {id_}")
         return self._by_id[id_]
 
     def _status(self, id_: str, _: object = None) -> Any:
         call = self._find(id_)
-        status = {name: getattr(call, name) for name in ("id", "status", "attempts", "priority", "progress", "replaced_by")}
+        status = {name: getattr(call, name) for name in ("id", "status", "attempts", "priority", "progress", "replaced_by", "cancelling")}
         status.update(function=call.target.partition(":")[0], group=call.group or "", accepted=call.accepted.isoformat())
+        if call.status == "waiting" and call.delay:
+            status["wait_reason"] = "delayed"
         if call.error is not None:
             status["error"] = {"errorType": call.error.type, "errorMessage": call.error.message, "stackTrace": call.error.stack.splitlines()}
             status.update(error_type=call.error.type, final=call.error.final)
@@ -230,19 +254,23 @@ class Cluster:
         call = self._find(id_)
         if call.status not in ("waiting", "running"):
             raise NotFound(f"call {id_} has ended")
-        call.status = "cancelled"
+        call._cancel()
 
-    def _group(self, name: str, _: object) -> Any:
+    def _group(self, name: str, _: object, counts: Callable[[Call], bool] = lambda _: True) -> Any:
         _check(Call("", "", None, group=name))
-        states = [call.status for call in self.calls if call.group == name]
+        states = [call.status for call in self.calls if call.group == name and counts(call)]
         return {"group": name, "total": len(states), **{state: states.count(state) for state in STATES}}
 
     def _selected(self, request: Reply, *states: str) -> list[Call]:
         selector = request.json()
         _require(selector.get("status", "waiting") in STATES, f"a status is one of {', '.join(STATES)}")
+        if "function" in selector:
+            self._need("submit", selector["function"])
+            selector["function"] = selector["function"].partition(":")[0]
         since, until = (datetime.fromisoformat(selector.pop(name)) if name in selector else None for name in ("since", "until"))
         timely = [call for call in self.calls if (since or call.accepted) <= call.accepted and (until is None or call.accepted < until)]
-        return [call for call in timely if call.status in states and all(self._status(call.id).get(k) == v for k, v in selector.items())]
+        known = [call for call in timely if call.status in states and call._is_known()]
+        return [call for call in known if all(self._status(call.id).get(k) == v for k, v in selector.items())]
 
     def _list_calls(self, _: str, request: Reply) -> Any:
         return {"items": [self._status(call.id) for call in self._selected(request, *STATES)]}
@@ -251,14 +279,37 @@ class Cluster:
         _require(request.json(), "the selector must not be empty")
         calls = self._selected(request, "waiting", "running")
         for call in calls:
-            call.status = "cancelled"
+            call._cancel()
         return {"affected": len(calls)}
 
     def _redrive_calls(self, _: str, request: Reply) -> Any:
         calls = self._selected(request, "failed")
         for call in calls:
-            call.status, call.error, call.attempts = "waiting", None, 0
+            call.status, call.error, call.attempts, call._is_deleted = "waiting", None, 0, False
         return {"affected": len(calls)}
+
+    def _delete_calls(self, _: str, request: Reply) -> Any:
+        _require(request.json(), "the selector must not be empty")
+        calls = [call for call in self._selected(request, "succeeded", "failed", "cancelled") if not call._is_deleted]
+        for call in calls:
+            call._is_deleted = True
+        return {"affected": len(calls)}
+
+    def _wait(self, op: str, target: str, request: Reply, context: Any) -> Any:
+        """Serve a wait for a call or a group. Handlers that wait for their own group do not wait for each other."""
+        own = self._by_id.get(context.request_id) if context else None
+
+        def wanted(call: Call) -> bool:
+            return call.id == target if op == "status" else call.group == target and not (own and call._waits)
+
+        waiter = own or Call("", "", None)
+        waiter._waits += 1
+        try:
+            self._finish(wanted, request)
+            with self._lock:
+                return self._status(target) if op == "status" else self._group(target, None, wanted)
+        finally:
+            waiter._waits -= 1
 
     def _finish(self, wanted: Callable[[Call], bool], request: Reply) -> None:
         """Run the wanted calls and those that their keys put first. Then wait for those that another thread runs."""
@@ -311,14 +362,15 @@ class Cluster:
         except Exception as err:
             call.error = _as_reported(err)
         with self._lock:
-            if call.status != "cancelled":
-                call.status = "succeeded" if call.error is None else "failed"
+            call.status = "cancelled" if call.cancelling else "succeeded" if call.error is None else "failed"
+            call.cancelling = False
             self._ended.notify_all()
 
 
 def _answer(call: Call, handler: Handler) -> Reply:
     given = call._input
-    context = Context(call.id, function=call.target, content_type=given.content_type, attributes=call.attributes, payload=bytes(given))
+    attributes = {**call.attributes, "covey-group": call.group} if call.group else call.attributes
+    context = Context(call.id, function=call.target, content_type=given.content_type, attributes=attributes, payload=bytes(given))
     _current.set(context)
     raw = getattr(handler, "__covey_raw__", False)
     if raw:

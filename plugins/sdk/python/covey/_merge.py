@@ -25,9 +25,9 @@ class Operation(Protocol):
     body: bytes
     options: dict[str, str]
 
-    async def submit_alone(self) -> str: ...
+    async def submit_alone(self) -> Reply: ...
 
-    async def submit_together(self, operations: Sequence[Any]) -> list[str | Error]: ...
+    async def submit_together(self, operations: Sequence[Any]) -> list[Reply | Error]: ...
 
 
 def merger() -> Merger:
@@ -43,10 +43,10 @@ class _Call:
         self.cost = MAX_BYTES if size > MAX_BODY else _FIELD_BYTES + size + sum(map(len, options)) + sum(map(len, options.values()))
         self.keys = [key for key in (options.get("covey-key"), options.get("covey-dedup")) if key]
 
-    def end(self, outcome: str | BaseException) -> None:
+    def end(self, outcome: Reply | BaseException) -> None:
         try:
-            if isinstance(outcome, str):
-                self.future.set_result(Reply(b"", "", {"covey-id": outcome}))
+            if isinstance(outcome, Reply):
+                self.future.set_result(outcome)
             else:
                 self.future.set_exception(outcome)
         except InvalidStateError:
@@ -152,7 +152,7 @@ class _Line:
 
     async def _send(self, calls: list[_Call]) -> None:
         first = calls[0].operation
-        outcomes: Sequence[str | BaseException]
+        outcomes: Sequence[Reply | BaseException]
         try:
             outcomes = [await first.submit_alone()] if len(calls) == 1 else await first.submit_together([call.operation for call in calls])
         except Exception as err:

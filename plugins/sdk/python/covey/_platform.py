@@ -89,12 +89,29 @@ def _delay_millis(delay):
     return _millis(max(delay.timestamp() - time.time(), 0))
 
 
-def _enqueue(op, target, payload, attributes, delay, replace, **options):
-    """Submit an event or asynchronous call and return its id."""
-    body, content_type = encode(payload)
-    options = _options(attributes, delay=_delay_millis(delay), replace="true" if replace else None, **options)
-    reply = yield op, target, body, content_type, options
-    return reply.attributes.get("covey-id", "")
+def _call_options(
+    attributes: object, *, group: object, priority: object, key: object, delay: object, dedup: object = None, replace: bool = False
+) -> list[tuple[str, str]]:
+    """Return the attribute pairs of a submitted call or an event."""
+    pairs = _options(attributes, priority=priority, key=key, dedup=dedup, delay=_delay_millis(delay), replace="true" if replace else None)
+    if group is not None:
+        pairs.append(("covey-no-group", "true") if group == "" else ("covey-group", str(group)))
+    return pairs
+
+
+class CallID(str):
+    """The id of a submitted call. It is a str, which also says whether the submission was a duplicate."""
+
+    __module__ = "covey"  # A pickle names the class.
+    duplicate = False
+    """True if an earlier call had the same dedup. This submission does not run, and the id is that of the earlier call."""
+
+
+def _call_id(reply: Reply) -> CallID:
+    id_ = CallID(reply.attributes.get("covey-id", ""))
+    if reply.attributes.get("covey-duplicate") == "true":
+        id_.duplicate = True
+    return id_
 
 
 class Source:
@@ -118,7 +135,8 @@ class Source:
         """
         if type is not None:
             attributes = {**(attributes or {}), "type": type}
-        return (yield from _enqueue("send", self._target, payload, attributes, delay, replace, key=key, dedup=dedup, group=group, priority=priority))
+        options = _call_options(attributes, group=group, priority=priority, key=key, delay=delay, dedup=dedup, replace=replace)
+        return (yield ("send", self._target, *encode(payload), options)).attributes.get("covey-id", "")
 
     send, asend = _sync_and_async(_send)
 
@@ -350,18 +368,19 @@ class Operations:
     invoke, ainvoke = _sync_and_async(_invoke)
 
     def _submit(self, name, payload=None, *, group=None, priority=None, key=None, dedup=None, replace=False, delay=None, attributes=None):
-        """Invoke a function asynchronously and return the call's id once it is persisted.
+        """Invoke a function asynchronously and return its CallID once it is persisted.
 
         The call survives a restart of every node and is retried on failure.
 
-        group: whose work the call is, such as a customer's. Groups take turns.
+        group: whose work the call is, such as a customer's. Groups take turns. A handler's calls inherit its group, and "" means none.
         priority: "high", "normal" or "low".
         key: calls with the same key run in order, one at a time.
-        dedup: further calls with the same id are dropped for ten minutes, and get this call's id.
+        dedup: further calls with the same id are dropped for ten minutes, unless this one is cancelled. They get this call's id, with duplicate set.
         replace: take the place of the waiting call with the same dedup instead.
         delay: the seconds, or the timedelta, before the call may begin. An aware datetime names that moment instead.
         """
-        return (yield from _enqueue("submit", name, payload, attributes, delay, replace, key=key, dedup=dedup, group=group, priority=priority))
+        options = _call_options(attributes, group=group, priority=priority, key=key, delay=delay, dedup=dedup, replace=replace)
+        return _call_id((yield ("submit", name, *encode(payload), options)))
 
     submit, asubmit = _sync_and_async(_submit)
 

@@ -13,9 +13,9 @@ from typing import Any
 from urllib.parse import parse_qsl, quote, urlencode
 
 from . import _settings
-from ._calls import check_attributes, pack, status_error, submission
+from ._calls import call_ids, check_attributes, pack, status_error, submission
 from ._errors import Error, Timeout
-from ._host import Reply
+from ._host import Reply, receipt
 from ._http import CONFIRM_ABOVE, background
 from ._merge import merger
 from ._options_gen import OPTIONS, PACKED_TYPE
@@ -72,6 +72,7 @@ class _Operation:
         self.settings, self.op, self.target, self.body, self.content_type, self.options = settings, op, target, body, content_type, options
         self.app = options.pop("covey-app", app)
         self.timeout = options.pop("covey-timeout", None)
+        options.pop("covey-no-group", None)  # Only a function's calls inherit a group.
         self.attributes = {name: value for name, value in options.items() if name not in OPTIONS}
 
     async def run(self) -> Reply:
@@ -124,28 +125,30 @@ class _Operation:
             raise status_error(response.status, response.body)
         return Reply(response.body, response.headers.get("content-type", ""))
 
-    async def submit_alone(self) -> str:
+    async def submit_alone(self) -> Reply:
         headers = {header: self.options[name] for name, header in _HEADERS.items() if name in self.options}
         if all(map(_HEADER_VALUE.fullmatch, headers.values())):
             if self.attributes:
                 headers["X-Covey-More-Attributes"] = urlencode(self.attributes)
-            response = await self._perform(self._call_request({**headers, "X-Covey-Async": "true"}, "safe", QUICK, "quick"))
-            return json.loads(response.body)["id"]
+            request = self._call_request({**headers, "X-Covey-Async": "true"}, "safe", QUICK, "quick")
+            accepted = json.loads((await self._perform(request)).body)
+            # With the request's own id, the earlier call is only its first attempt.
+            return receipt(accepted["id"], accepted.get("duplicate") and accepted["id"] != request.id)
         # The request for many calls is JSON, which holds any key.
         (outcome,) = await self.submit_together([self])
         if isinstance(outcome, Error):
             raise outcome
         return outcome
 
-    async def submit_together(self, operations: Sequence[Any]) -> list[str | Error]:
-        """Store the calls of operations with this one's target, and return the id or the error of each."""
+    async def submit_together(self, operations: Sequence[Any]) -> list[Reply | Error]:
+        """Store the calls of operations with this one's target, and return the receipt or the error of each."""
         calls = [submission(one.body, one.content_type, one.options) for one in operations]
         for call, one in zip(calls, operations):
             if one.attributes:
                 call["attributes"] = one.attributes
         answer = await self._store({"calls": calls}, [one.body for one in operations])
         errors = (error_of({"code": call["code"], "detail": call["reason"], "resend": "no"}) for call in answer.get("refused", ()))
-        return [id_ or next(errors) for id_ in answer["ids"]]
+        return [receipt(id_, id_.duplicate) if id_ else next(errors) for id_ in call_ids(answer)]
 
     async def _submit_all(self) -> Reply:
         head, _, payloads = self.body.partition(b"\n")
@@ -169,7 +172,7 @@ class _Operation:
         del event["size"]
         event.update(bytes=b64encode(self.body).decode(), key=event.pop("order_key", ""), attributes=self.attributes)
         answer = await self._json(self._path("sources", kind, self._name(name), "events", "batch"), {"events": [event]}, "publishes")
-        return Reply(b"", "", {"covey-id": answer["items"][0]["id"]})
+        return receipt(answer["items"][0]["id"])
 
     async def _watch(self, collection: str, response: str = "") -> Reply:
         wait = int(self.options.get("covey-wait", 0))
@@ -190,15 +193,22 @@ class _Operation:
         await self._perform(Request("DELETE", self._path("invocations", self.target), repeat="safe"))
         return Reply()
 
+    def _selector(self) -> Any:
+        """Return the selector in the body, and switch to the app that its function names."""
+        selector = json.loads(self.body)
+        self.app = selector.get("function", "").partition(":")[0].partition("@")[2] or self.app
+        return selector
+
     async def _list_calls(self) -> Reply:
-        path = self._path("invocations", marker=self.options.get("covey-after"), **json.loads(self.body))
-        return Reply((await self._perform(Request("GET", path))).body)
+        selector = self._selector()
+        return Reply((await self._perform(Request("GET", self._path("invocations", marker=self.options.get("covey-after"), **selector)))).body)
 
-    async def _cancel_calls(self) -> Reply:
-        return Reply(json.dumps(await self._json(self._path("invocations", "cancel"), json.loads(self.body), "safe", SLOW)).encode())
+    async def _change_calls(self) -> Reply:
+        selector, action = self._selector(), self.op.removesuffix("-calls")
+        repeat = "never" if action == "redrive" else "safe"  # A repeat would also redrive the calls that have failed again meanwhile.
+        return Reply(json.dumps(await self._json(self._path("invocations", action), selector, repeat, SLOW)).encode())
 
-    async def _redrive_calls(self) -> Reply:  # A repeat would also redrive the calls that have failed again meanwhile.
-        return Reply(json.dumps(await self._json(self._path("invocations", "redrive"), json.loads(self.body), "never", SLOW)).encode())
+    _cancel_calls = _redrive_calls = _delete_calls = _change_calls
 
     async def _item(self) -> Reply:
         """Serve an operation on a table or a bucket. The node runs it just as it does for a function."""

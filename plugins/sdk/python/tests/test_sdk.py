@@ -5,6 +5,8 @@ import datetime
 import json
 import logging
 import os
+import pickle
+import sqlite3
 import subprocess
 import sys
 import time
@@ -146,6 +148,25 @@ class ClusterTest(unittest.TestCase):
             self.assertEqual(cluster.run(), 3)
         self.assertEqual([call.status for call in cluster.calls], ["succeeded", "succeeded", "failed"])
         self.assertEqual((cluster.calls[2].error.type, cluster.calls[2].progress), ("ZeroDivisionError", "working"))
+
+    def test_an_id_is_a_string_that_knows_of_a_duplicate(self):
+        with covey.testing.Cluster(["report"]):
+            first, second = (covey.submit("report", dedup="d") for _ in range(2))
+        copied = pickle.loads(pickle.dumps(second))
+        self.assertEqual((first.duplicate, copied.duplicate, copied), (False, True, first))
+        self.assertEqual(json.dumps({second: second}), '{"call-1": "call-1"}')
+        database = sqlite3.connect(":memory:")
+        self.addCleanup(database.close)
+        self.assertEqual(database.execute("select ?", [second]).fetchone(), ("call-1",))
+
+    def test_a_cancelled_call_runs_until_its_handler_stops(self):
+        def report(event, context):
+            seen.extend([covey.cancel(context.request_id), covey.status(context.request_id)])
+
+        seen = []
+        with covey.testing.Cluster({"report": report}), self.assertRaises(covey.Cancelled):
+            covey.wait(covey.submit("report"))
+        self.assertEqual((seen[0], seen[1]["status"], seen[1]["cancelling"]), (True, "running", True))
 
     def test_an_empty_condition_selects_nobody_elses_calls(self):
         with covey.testing.Cluster(["report"]) as cluster:
