@@ -34,7 +34,9 @@ type Log interface {
 // settled.
 type Work struct {
 	Queue string
-	Tasks []*Task
+	// Version is the number of the version that the tasks call, or 0.
+	Version uint64
+	Tasks   []*Task
 	// Wanted replaces Tasks: another node has room for the lease of Queue that the request has offered.
 	Wanted bool
 	// Transit is how long the response with these tasks took to arrive, once it had begun.
@@ -48,6 +50,9 @@ type Task struct {
 	// ErrCancelled. The lease on a cancelled message is still valid and must be
 	// settled. Revoked is nil if the request named the queue.
 	Revoked context.Context
+	// Lapsed reports whether the lease has been revoked or may have expired, so that no call must begin under it.
+	// It looks at the clock, so it is right even on a node that has just been frozen. It may be nil.
+	Lapsed func() bool
 }
 
 // StopTime is how long a call may go on after its exclusive lease was revoked, or after the
@@ -72,8 +77,8 @@ type Inspector interface {
 	Inspect(ctx context.Context, prefix string) (*eventspb.InspectResponse, error)
 	// Browse lists messages of a queue, or finds one by its id.
 	Browse(ctx context.Context, req *eventspb.BrowseRequest) (*eventspb.BrowseResponse, error)
-	// Cancel removes a waiting message, or tells the node that is processing it to
-	// stop. Callers choose IDs, so an ID can occur in several queues; only queues whose
+	// Cancel replaces Purge.cancel while the cluster has nodes of 0.3. It removes a waiting message, or tells the node
+	// that is processing it to stop, which is not durable. Callers choose IDs, so an ID can occur in several queues; only queues whose
 	// names start with prefix are searched. Cancel returns the message, or ErrNotFound.
 	Cancel(ctx context.Context, prefix, id string) (*eventspb.Stored, error)
 	// CountGroup counts the messages of an app's group. It first waits until none of them waits
@@ -102,7 +107,7 @@ type Policy struct {
 	// queue, whose leases are renewed automatically, and 30 s for a queue requested by
 	// name.
 	Lease time.Duration
-	// Ordered makes the leases of messages with a key exclusive, and Serial those of all
+	// Ordered makes the leases of messages with a key or a replace key exclusive, and Serial those of all
 	// messages. A node that cannot renew such a lease revokes the task, and has StopTime to
 	// stop it before any leader redelivers the message.
 	Ordered, Serial bool

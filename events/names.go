@@ -2,6 +2,7 @@ package events
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -94,6 +95,14 @@ func CutCallee(name string) (function, callee string) {
 	return function, callee
 }
 
+// HoldKey returns the key of a queue's version in the maps of a LeaseRequest. version is 0 if its messages call none.
+func HoldKey(queue string, version uint64) string {
+	if version == 0 {
+		return queue
+	}
+	return queue + " " + strconv.FormatUint(version, 10)
+}
+
 // HoldsParts reports whether a keyspace holds the parts of one multipart upload.
 func HoldsParts(keyspace string) bool {
 	return strings.HasPrefix(keyspace, string(KindUpload)+"/") && strings.Count(keyspace, "/") > 2
@@ -103,6 +112,10 @@ func HoldsParts(keyspace string) bool {
 const (
 	// AttrRuns names the version that a message of a durable execution is expected to call, as APP/FUNCTION:NUMBER.
 	AttrRuns = ReservedPrefix + "runs"
+	// AttrQualifier is the version or alias that an asynchronous call names.
+	AttrQualifier = ReservedPrefix + "qualifier"
+	// AttrParent is the ID of the call whose successor the message is; see [Parent].
+	AttrParent = ReservedPrefix + "parent"
 	// AttrType is the kind of event, such as "ObjectCreated:Put" or a CloudEvent's type.
 	AttrType = "type"
 	// AttrSource identifies the event's producer, as a URI reference.

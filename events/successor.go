@@ -29,14 +29,23 @@ type Parent struct {
 
 type parentKey struct{}
 
-// WithParent returns a context whose appends may add p's successor.
+// WithParent returns a context whose appends may add p's successor, and whose waits are those of p's handler.
 func WithParent(ctx context.Context, p Parent) context.Context {
-	kind, _, name, err := Split(p.Queue)
-	if err != nil || kind.Durable() {
+	_, _, name, err := Split(p.Queue)
+	if err != nil {
 		return ctx
 	}
 	p.RequestID = strings.TrimSuffix(p.RequestID, "@"+name) // a job's request ID also names its queue
 	return context.WithValue(ctx, parentKey{}, p)
+}
+
+// WaiterOf names the Parent in ctx, or returns nil.
+func WaiterOf(ctx context.Context) *eventspb.Waiter {
+	p, ok := ctx.Value(parentKey{}).(Parent)
+	if !ok {
+		return nil
+	}
+	return &eventspb.Waiter{Queue: p.Queue, Id: p.RequestID}
 }
 
 // AsSuccessor returns a copy of txn in which an append is the successor of the Parent in ctx, or nil if none
@@ -44,6 +53,9 @@ func WithParent(ctx context.Context, p Parent) context.Context {
 func AsSuccessor(ctx context.Context, txn *eventspb.Txn) *eventspb.Txn {
 	p, ok := ctx.Value(parentKey{}).(Parent)
 	if !ok {
+		return nil
+	}
+	if kind, _, _, _ := Split(p.Queue); kind.Durable() {
 		return nil
 	}
 	at := slices.IndexFunc(txn.GetAppends(), func(a *eventspb.Append) bool {
@@ -58,6 +70,7 @@ func AsSuccessor(ctx context.Context, txn *eventspb.Txn) *eventspb.Txn {
 	a.ParentQueue = p.Queue
 	a.ParentId = p.RequestID
 	// Concatenated protobuf messages decode as one, and the later attributes win.
-	a.Message = append(a.Message, Encode(&eventspb.Message{Attributes: map[string]string{AttrDepth: strconv.Itoa(int(p.Depth))}})...)
+	attributes := map[string]string{AttrDepth: strconv.Itoa(int(p.Depth)), AttrParent: p.RequestID}
+	a.Message = append(a.Message, Encode(&eventspb.Message{Attributes: attributes})...)
 	return txn
 }

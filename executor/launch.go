@@ -121,6 +121,7 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 			call.Depth = parent.Depth
 			call.Backlog = parent.Backlog
 			call.Queue = parent.Queue
+			call.Group = parent.Group
 			call.RequestID = cmp.Or(parent.RequestID, call.RequestID)
 			return l.host(ctx, guest, call)
 		}

@@ -68,7 +68,7 @@ type Call struct {
 
 	// Execution names the execution that a call of a durable function starts. The default is the request ID.
 	Execution string
-	// Group and Priority are those of the calls that such an execution makes. The priority is "high", "low" or "".
+	// Group and Priority are those of an event, or of the calls that such an execution makes. The priority is "high", "low" or "".
 	Group, Priority string
 	// Detach makes such a call return once the execution has started.
 	Detach bool
@@ -277,6 +277,8 @@ type HostCall struct {
 	// Queue is the queue that delivered the call that made the request. The executor sets it, if RequestID
 	// names a running call that delivers an event.
 	Queue string
+	// Group is the group that its submissions inherit, or "". The executor sets it.
+	Group string
 }
 
 // OpInvoke is the host call that invokes another function of the same app. Package frame has the others.

@@ -12,6 +12,8 @@ type Event struct {
 	Extra bool
 	// Exclusive means that this node holds an exclusive lease on the event, which a job requires.
 	Exclusive bool
+	// Lapsed, if set, reports whether the lease may have ended. The call must not begin then.
+	Lapsed func() bool
 	// Draw replaces a missing Call.Key in choosing the version of a weighted alias, so that the broker can foresee it.
 	Draw string
 	// Place is the place that this node has reserved for the call. It is nil if the call may be forwarded.

@@ -28,11 +28,14 @@ func callsOf(ids ...string) (calls []*dispatch.Submission) {
 	return calls
 }
 
-func (o *fixture) acceptAll(key string, ids ...string) []error {
+func (o *fixture) acceptAll(key string, ids ...string) (refused []error) {
 	o.t.Helper()
-	refused, err := o.calls.AcceptAll(o.t.Context(), key, callsOf(ids...))
-	if err != nil {
+	calls := callsOf(ids...)
+	if err := o.calls.Accept(o.t.Context(), key, calls...); err != nil {
 		o.t.Fatal(err)
+	}
+	for _, call := range calls {
+		refused = append(refused, call.Refused)
 	}
 	return refused
 }
@@ -77,7 +80,7 @@ func TestACallInBulkReplacesTheEarlierOnesOfItsRequest(t *testing.T) {
 		for i, call := range calls {
 			call.Dedup, call.Replace, call.Delay = "key", i == 1 || i == 2, time.Hour
 		}
-		if _, err := o.calls.AcceptAll(t.Context(), "request", calls); err != nil {
+		if err := o.calls.Accept(t.Context(), "request", calls...); err != nil {
 			t.Fatal(err)
 		}
 		if late := calls[3]; !late.Duplicate || late.RequestID != "last" || o.queue().GetDelayed() != 1 {
@@ -96,7 +99,7 @@ func TestAttributesCountForEachCallInBulk(t *testing.T) {
 	for _, call := range calls {
 		call.Supply(map[string]string{"long": strings.Repeat("x", 2<<10)})
 	}
-	if _, err := o.calls.AcceptAll(t.Context(), "key", calls); !errors.Is(err, frame.ErrTooLarge) || o.queue() != nil {
+	if err := o.calls.Accept(t.Context(), "key", calls...); !errors.Is(err, frame.ErrTooLarge) || o.queue() != nil {
 		t.Errorf("got %v, and the queue %v", err, o.queue())
 	}
 }
@@ -116,7 +119,7 @@ func TestReleaseLeavesNothingOfFinishedCalls(t *testing.T) {
 	o.acceptAll("first", "good", "bad", "bad", "bad-kept", "slow")
 	for _, queue := range []string{queueOfF, "async/other/f", "queue/default/q"} { // as if each attempt had lost its node
 		lost := &eventspb.Append{Queue: queue, Message: events.Encode(&eventspb.Message{Id: "lost"}), DeadReason: "its node was lost"}
-		if _, err := o.calls.cfg.Log.Append(t.Context(), lost); err != nil {
+		if _, err := o.calls.cfg.Store.Commit(t.Context(), &eventspb.Txn{Appends: []*eventspb.Append{lost}}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -48,7 +48,9 @@ func open(t *testing.T, work func(ctx context.Context, req *plugins.Call) (*plug
 	store := statetest.New(t)
 	store.Node("n")
 	store.Deploy("default", "f", nil)
-	backend := eventstest.New(t, func(string) events.Policy { return events.Policy{Serve: true, Batch: 1, MaxInFlight: 4, Attempts: 9} })
+	backend := eventstest.New(t, func(string) events.Policy {
+		return events.Policy{Serve: true, Ordered: true, Batch: 1, MaxInFlight: 4, Attempts: 9}
+	})
 	rules := func(string) *dispatch.Rule {
 		return &dispatch.Rule{
 			App: "default", Function: "f", ResultRetention: time.Hour, Retry: dispatch.Retry{Attempts: 2, MinBackoff: time.Millisecond, MaxBackoff: time.Millisecond},
@@ -62,7 +64,7 @@ func open(t *testing.T, work func(ctx context.Context, req *plugins.Call) (*plug
 	}
 	var err error
 	o.calls, err = New(Config{
-		Log: backend, Store: backend, Inspector: backend, Blobs: o, View: store.View, Rules: rules, Clock: clock.System{},
+		Store: backend, Inspector: backend, Blobs: o, View: store.View, Rules: rules, Clock: clock.System{},
 		Fresh: func(context.Context) (*state.View, error) { return store.View(), nil },
 	})
 	if err != nil {
@@ -127,11 +129,10 @@ func (o *fixture) accept(id string, change func(*dispatch.Submission)) string {
 	if change != nil {
 		change(call)
 	}
-	id, err := o.calls.Accept(o.t.Context(), call)
-	if err != nil {
+	if err := errors.Join(o.calls.Accept(o.t.Context(), "", call), call.Refused); err != nil {
 		o.t.Fatal(err)
 	}
-	return id
+	return call.RequestID
 }
 
 // until waits for a call to reach a status.
@@ -218,12 +219,11 @@ func TestFailedCallSaysWhy(t *testing.T) {
 func TestInvalidCallsAreRejectedUpFront(t *testing.T) {
 	t.Parallel()
 	o := open(t, echo)
-	_, err := o.calls.Accept(t.Context(), &dispatch.Submission{Call: plugins.Call{Invoke: frame.Invoke{RequestID: "r", App: "default", Function: "g"}}})
+	err := o.calls.Accept(t.Context(), "", &dispatch.Submission{Call: plugins.Call{Invoke: frame.Invoke{RequestID: "r", App: "default", Function: "g"}}})
 	if !errors.Is(err, plugins.ErrNotFound) {
 		t.Errorf("unknown function: %v", err)
 	}
-	_, err = o.calls.Accept(t.Context(), &dispatch.Submission{Call: plugins.Call{Invoke: frame.Invoke{RequestID: "r", App: "default", Function: "f"}, Body: []byte("nonsense")}})
-	if !errors.Is(err, ErrRefused) {
+	if err := o.acceptAll("", "nonsense")[0]; !errors.Is(err, ErrRefused) {
 		t.Errorf("event against the schema: %v", err)
 	}
 }
@@ -253,7 +253,7 @@ func TestCancelledCallsStopOrNeverRun(t *testing.T) {
 		o.until(fmt.Sprint("r", i), StatusRunning)
 	}
 	for _, id := range []string{"r5", "r0"} {
-		if _, err := o.calls.Cancel(t.Context(), "default", id); err != nil {
+		if err := o.calls.Cancel(t.Context(), "default", id); err != nil {
 			t.Fatal(err)
 		}
 		o.until(id, dispatch.StatusCancelled)
@@ -261,55 +261,8 @@ func TestCancelledCallsStopOrNeverRun(t *testing.T) {
 	if _, ok := ran.Load("r5"); ok {
 		t.Error("a call ran although it was cancelled while it waited")
 	}
-	if _, err := o.calls.Cancel(t.Context(), "default", "r5"); !errors.Is(err, events.ErrNotFound) {
+	if err := o.calls.Cancel(t.Context(), "default", "r5"); !errors.Is(err, events.ErrNotFound) {
 		t.Errorf("cancelled again: %v", err)
-	}
-}
-
-func TestCancelSaysWhenTheNextJobMayOverlap(t *testing.T) {
-	t.Parallel()
-	for _, key := range []string{"", "photos"} {
-		o := open(t, func(context.Context, *plugins.Call) (*plugins.Result, error) {
-			<-t.Context().Done() // the job is slow to stop
-			return nil, plugins.ErrCanceled
-		})
-		job := &eventspb.Append{Queue: events.Name(events.KindAsync, "default", "f"), Message: events.Encode(&eventspb.Message{Id: "r", Key: key})}
-		if _, err := o.calls.cfg.Log.Append(t.Context(), job); err != nil {
-			t.Fatal(err)
-		}
-		o.until("r", StatusRunning)
-		o.calls.cfg.Rules = func(string) *dispatch.Rule { return &dispatch.Rule{App: "default", Function: "f", Job: true} }
-		for _, waits := range []bool{false, true} {
-			if waits {
-				job.Message = events.Encode(&eventspb.Message{Id: "next", Key: key})
-				if _, err := o.calls.cfg.Log.Append(t.Context(), job); err != nil {
-					t.Fatal(err)
-				}
-			}
-			if risk, err := o.calls.CancelRisk(t.Context(), "default", "r"); err != nil || (risk != "") != (waits && key != "") {
-				t.Errorf("with the key %q, and another job that waits (%t): got %q, %v", key, waits, risk, err)
-			}
-		}
-		if overlaps, err := o.calls.Cancel(t.Context(), "default", "r"); err != nil || overlaps != (key != "") {
-			t.Errorf("with the key %q: got %v, %v", key, overlaps, err)
-		}
-	}
-}
-
-func TestCancelledJobCountsAsCancelledInItsGroup(t *testing.T) {
-	t.Parallel()
-	o := open(t, func(context.Context, *plugins.Call) (*plugins.Result, error) {
-		<-t.Context().Done() // the job is slow to stop
-		return nil, plugins.ErrCanceled
-	})
-	o.accept("r", func(c *dispatch.Submission) { c.Group = "acme" })
-	o.until("r", StatusRunning)
-	o.calls.cfg.Rules = func(string) *dispatch.Rule { return &dispatch.Rule{App: "default", Function: "f", Job: true} }
-	if _, err := o.calls.Cancel(t.Context(), "default", "r"); err != nil {
-		t.Fatal(err)
-	}
-	if got, want := o.counts("acme", 0), "0 waiting, 0 running, 0 succeeded, 0 failed, 1 cancelled"; got != want {
-		t.Errorf("got %s, want %s", got, want)
 	}
 }
 
@@ -333,12 +286,12 @@ func TestCallLookupIgnoresOtherQueues(t *testing.T) {
 			if _, err := o.calls.cfg.Store.Commit(t.Context(), &eventspb.Txn{Appends: []*eventspb.Append{other}}); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := o.calls.Cancel(t.Context(), "default", "r"); !errors.Is(err, events.ErrNotFound) {
+			if err := o.calls.Cancel(t.Context(), "default", "r"); !errors.Is(err, events.ErrNotFound) {
 				t.Errorf("cancel before there is a call: %v", err)
 			}
 			o.accept("r", nil)
 			o.until("r", StatusRunning)
-			if _, err := o.calls.Cancel(t.Context(), "default", "r"); err != nil {
+			if err := o.calls.Cancel(t.Context(), "default", "r"); err != nil {
 				t.Fatal(err)
 			}
 			o.until("r", dispatch.StatusCancelled)
@@ -358,7 +311,7 @@ func TestCallThatRunsOnceNeverRunsLater(t *testing.T) {
 		for id, once := range map[string]bool{"once": true, "ordinary": false} {
 			call := &dispatch.Submission{Call: plugins.NewCall(id, "default", "f", "", nil), Once: once}
 			late := &eventspb.Append{Queue: events.Name(events.KindAsync, "default", "f"), Message: events.Encode(call.Message(time.Now())), DelayMs: delay.Milliseconds()}
-			if _, err := o.calls.cfg.Log.Append(t.Context(), late); err != nil {
+			if _, err := o.calls.cfg.Store.Commit(t.Context(), &eventspb.Txn{Appends: []*eventspb.Append{late}}); err != nil {
 				t.Fatal(err)
 			}
 		}

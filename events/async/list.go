@@ -14,7 +14,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// maxScan is how many messages of a queue one page reads.
+// maxScan is how many messages of a queue, or how many results, one page reads.
 const maxScan = 10 * MaxList
 
 // idSlack is how much older than its call an ID may be, because a client makes it before its first request.
@@ -108,12 +108,15 @@ func (l *lister) end() {
 // finishes between two pages may be on both. With Since but no Group, it skips the results whose IDs sort before a
 // ULID of that time, which may omit calls with IDs that their callers have chosen.
 func (c *Calls) List(ctx context.Context, app string, q Query) (Listing, error) {
-	from, err := parseMarker(q.Marker)
-	if err != nil {
+	if err := c.checkSelector(ctx, app, &q.Selector, "list", append([]string{StatusWaiting, StatusRunning}, finalStates[:]...)...); err != nil {
 		return Listing{}, err
 	}
-	ended := []string{dispatch.StatusSucceeded, dispatch.StatusFailed, dispatch.StatusCancelled}
-	if err := q.check("list", append([]string{StatusWaiting, StatusRunning}, ended...)...); err != nil {
+	return c.list(ctx, app, q)
+}
+
+func (c *Calls) list(ctx context.Context, app string, q Query) (Listing, error) {
+	from, err := parseMarker(q.Marker)
+	if err != nil {
 		return Listing{}, err
 	}
 	l := &lister{Calls: c, app: app, q: q}
@@ -121,7 +124,7 @@ func (c *Calls) List(ctx context.Context, app string, q Query) (Listing, error) 
 		switch {
 		case from.part < resultsPart && q.allows(StatusWaiting, StatusRunning):
 			err = l.addQueues(ctx, from, queueKinds[from.part], false)
-		case from.part == resultsPart && q.allows(ended...):
+		case from.part == resultsPart && q.allows(finalStates[:]...):
 			err = l.addFinished(ctx, from)
 		case from.part > resultsPart && q.allows(dispatch.StatusFailed):
 			err = l.addQueues(ctx, from, queueKinds[from.part-resultsPart-1], true)
@@ -135,7 +138,7 @@ func (c *Calls) List(ctx context.Context, app string, q Query) (Listing, error) 
 
 // addQueues adds the live calls that follow a marker in the queues of a kind, or their dead letters.
 func (l *lister) addQueues(ctx context.Context, from marker, kind events.Kind, dead bool) error {
-	queues, err := l.queuesOf(ctx, l.app, kind, l.q.Function)
+	queues, err := l.queuesOf(ctx, l.app, kind, l.q.name())
 	for _, q := range queues {
 		listed := q.GetQueue() < from.name
 		if listed || !q.has(dead) || l.q.Jobs && !q.rule.Job {
@@ -187,7 +190,8 @@ func (l *lister) addFinished(ctx context.Context, at marker) error {
 		at.name = max(at.name, first.String())
 	}
 	req := &eventspb.RangeRequest{Keyspace: dispatch.ResultKeyspace(l.app), Group: l.q.Group, After: at.name, Max: MaxList}
-	for more := true; more; {
+	req.Failed = l.q.Status == dispatch.StatusFailed
+	for read := 0; read < maxScan; read += MaxList {
 		page, err := l.cfg.Store.Range(ctx, req)
 		if err != nil {
 			return fmt.Errorf("read results: %w", err)
@@ -199,7 +203,7 @@ func (l *lister) addFinished(ctx context.Context, at marker) error {
 			if err != nil {
 				return err
 			}
-			if s := (&Status{ID: item.GetKey(), Result: *r}); l.q.selects(s) {
+			if s := (&Status{ID: item.GetKey(), Result: *r, revision: item.GetRevision()}); l.q.selects(s) {
 				calls = append(calls, s)
 			}
 		}
@@ -213,8 +217,12 @@ func (l *lister) addFinished(ctx context.Context, at marker) error {
 				return nil
 			}
 		}
-		more = page.GetMore()
+		if !page.GetMore() {
+			return nil
+		}
 	}
+	l.at = marker{part: resultsPart, name: req.GetAfter()}
+	l.end()
 	return nil
 }
 

@@ -95,7 +95,7 @@ func TestWaitIsAnsweredWhenTheCallEnds(t *testing.T) {
 		"it succeeds":          {nil, nil, AnyFailures, dispatch.StatusSucceeded},
 		"it fails":             {func(c *dispatch.Submission) { c.Body = nil }, nil, AnyFailures, dispatch.StatusFailed},
 		"an attempt fails":     {func(c *dispatch.Submission) { c.Body = nil }, nil, 0, "live"},
-		"it is cancelled":      {later, func(o *fixture) { _, _ = o.calls.Cancel(o.t.Context(), "default", "r") }, AnyFailures, dispatch.StatusCancelled},
+		"it is cancelled":      {later, func(o *fixture) { _ = o.calls.Cancel(o.t.Context(), "default", "r") }, AnyFailures, dispatch.StatusCancelled},
 		"it is replaced":       {later, func(o *fixture) { o.accept("next", later) }, AnyFailures, dispatch.StatusCancelled},
 		"nothing happens then": {later, nil, AnyFailures, StatusWaiting},
 	} {
@@ -167,7 +167,7 @@ func TestRedrivenCallHasItsPresentStatus(t *testing.T) {
 			t.Errorf("with unfinished %v, a lookup gives %+v, %v", unfinished, found[0], err)
 		}
 	}
-	if _, err := o.calls.Cancel(t.Context(), "default", "r"); err != nil {
+	if err := o.calls.Cancel(t.Context(), "default", "r"); err != nil {
 		t.Fatal(err)
 	}
 	o.until("r", dispatch.StatusCancelled)
@@ -187,8 +187,8 @@ func TestOnlyAnAliasTakesADelayOfAYear(t *testing.T) {
 	}
 	call := &dispatch.Submission{Call: plugins.NewCall("", "default", "f", "", nil), Delay: events.MaxVersionDelay + time.Second}
 	call.Qualifier = "1"
-	if _, err := o.calls.Accept(t.Context(), call); !errors.Is(err, errdefs.ErrInvalid) || !strings.Contains(err.Error(), "alias") {
-		t.Errorf("got %v", err)
+	if err := o.calls.Accept(t.Context(), "", call); err != nil || !errors.Is(call.Refused, errdefs.ErrInvalid) || !strings.Contains(call.Refused.Error(), "alias") {
+		t.Errorf("got %v and %v", err, call.Refused)
 	}
 }
 
@@ -210,7 +210,7 @@ func TestProgressIsPartOfTheStatus(t *testing.T) {
 		}
 	}
 	live := o.status("r")
-	if _, err := o.calls.Cancel(t.Context(), "default", "r"); err != nil {
+	if err := o.calls.Cancel(t.Context(), "default", "r"); err != nil {
 		t.Fatal(err)
 	}
 	if ended := o.status("r"); string(live.Progress) != `{"page":3}` || string(ended.Progress) != `{"page":3}` {
@@ -230,7 +230,7 @@ func TestOneSuccessorKeepsItsDepth(t *testing.T) {
 			submit := func(id string, delay time.Duration) {
 				next := &dispatch.Submission{Call: plugins.NewCall(id, "default", "f", "", nil), Delay: delay}
 				next.Depth = req.Depth + 1
-				if _, err := o.calls.Accept(ctx, next); err != nil {
+				if err := o.calls.Accept(ctx, "", next); err != nil {
 					t.Error(err)
 				}
 			}

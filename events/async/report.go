@@ -23,7 +23,7 @@ func (c *Calls) SetReport(ctx context.Context, app, group string, report, failur
 	if !events.HasGroups(c.cfg.View()) {
 		return errdefs.New(errdefs.ErrConflict, "groups need a newer build of Covey on every node")
 	}
-	ttlMs := dispatch.CancelledRetention.Milliseconds()
+	ttlMs := dispatch.MaxRetention.Milliseconds()
 	txn := &eventspb.Txn{Puts: []*eventspb.Put{{Keyspace: reportKeyspace(app), Key: group, Value: report, TtlMs: ttlMs}}}
 	if failures != nil {
 		txn.Puts = append(txn.Puts, &eventspb.Put{Keyspace: failuresKeyspace(app), Key: group, Value: failures, TtlMs: ttlMs})

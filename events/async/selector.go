@@ -1,13 +1,16 @@
 package async
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/eventspb"
@@ -16,6 +19,7 @@ import (
 
 // Selector selects the calls of an app that match all of its fields. An empty field matches every call.
 type Selector struct {
+	// Function is NAME or NAME:QUALIFIER. The latter selects the calls that have named that qualifier, or have run as that version.
 	Function, Group, Status string
 	// ErrorType is the type of the error with which the handler has failed last.
 	ErrorType string
@@ -23,6 +27,49 @@ type Selector struct {
 	Cause, ID string
 	// Since and Until bound the time at which a call was accepted. Until is exclusive.
 	Since, Until time.Time
+}
+
+// name returns the function's name without a qualifier.
+func (s *Selector) name() string {
+	name, _, _ := strings.Cut(s.Function, ":")
+	return name
+}
+
+func (s *Selector) matchesFunction(call *Status) bool {
+	name, qualifier, _ := strings.Cut(s.Function, ":")
+	if name != "" && call.Function != name {
+		return false
+	}
+	return qualifier == "" || qualifier == cmp.Or(call.Qualifier, string(state.Live)) || qualifier == strconv.FormatUint(call.Version, 10)
+}
+
+// checkSelector is [Selector.check] for an operation. It also refuses a name that stands for nothing, which would look
+// as if there were nothing to do, and an empty selector if the operation cannot be undone.
+func (c *Calls) checkSelector(ctx context.Context, app string, s *Selector, verb string, statuses ...string) error {
+	if *s == (Selector{}) && (verb == "cancel" || verb == "delete") {
+		return errdefs.New(errdefs.ErrInvalid, fmt.Sprintf("an empty selector would %s every call of the app; name a function, a group, a status or a time", verb))
+	}
+	if err := s.check(verb, statuses...); err != nil || s.Function == "" {
+		return err
+	}
+	name, qualifier, _ := strings.Cut(s.Function, ":")
+	if qualifier == "" && c.cfg.View().Function(state.AppName(app), state.FunctionName(name)) != nil {
+		return nil
+	}
+	if c.checkFunction(ctx, state.FunctionKey{App: state.AppName(app), Name: state.FunctionName(name)}, qualifier) == nil {
+		return nil
+	}
+	// The calls and the results of a function outlive it.
+	for q := (Query{Selector: Selector{Function: s.Function}, Limit: 1}); ; {
+		page, err := c.list(ctx, app, q)
+		switch {
+		case err != nil, len(page.Calls) > 0:
+			return err
+		case !page.More:
+			return errdefs.New(errdefs.ErrNotFound, fmt.Sprintf("app %s has no function %.80q, and no calls or results under that name", app, s.Function))
+		}
+		q.Marker = page.Next
+	}
 }
 
 // check refuses a selector that cannot match a call with one of the given statuses. verb names what the caller does with those.
@@ -49,7 +96,7 @@ func (s *Selector) allows(statuses ...string) bool {
 
 func (s *Selector) matches(call *Status) bool {
 	switch {
-	case s.Function != "" && call.Function != s.Function, s.Group != "" && call.Group != s.Group, !s.allows(call.Status):
+	case !s.matchesFunction(call), s.Group != "" && call.Group != s.Group, !s.allows(call.Status):
 		return false
 	case s.ID != "" && call.ID != s.ID, slices.Contains(waitingStages[:], s.Status) && call.Stage() != s.Status:
 		return false
@@ -77,6 +124,43 @@ func failedWith(r *dispatch.Result, errorType string) bool {
 type callQueue struct {
 	*eventspb.QueueInfo
 	rule *dispatch.Rule
+	// after is the sequence number after which eachPage begins.
+	after uint64
+}
+
+// has reports whether the queue has dead letters, or else live messages.
+func (q callQueue) has(dead bool) bool {
+	if dead {
+		return q.GetDead() > 0
+	}
+	return q.GetReady()+q.GetDelayed()+q.GetLeased() > 0
+}
+
+// eachPage passes visit the live calls or the dead letters that a selector may match, a page of one queue at a time.
+// It leaves out those that have arrived since the queues were found, so it always ends.
+func (c *Calls) eachPage(ctx context.Context, app string, queues []callQueue, sel *Selector, dead bool, visit func([]*Status) error) error {
+	if sel.ID != "" {
+		s, err := c.queued(ctx, app, sel.ID)
+		if s == nil || s.Live() == dead {
+			return err
+		}
+		return visit([]*Status{s})
+	}
+	for _, q := range queues {
+		req := sel.browseRequest(q.GetQueue(), dead)
+		req.After = q.after
+		for more := q.has(dead); more && req.GetAfter() < q.GetNewest(); {
+			var calls []*Status
+			var err error
+			if calls, more, err = c.browse(ctx, app, req); err != nil {
+				return err
+			}
+			if err := visit(slices.DeleteFunc(calls, func(s *Status) bool { return s.stored.GetSeq() > q.GetNewest() })); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // queueKinds lists the kinds of queues that may hold calls, in the order of List.
@@ -90,7 +174,7 @@ func (c *Calls) queuesOf(ctx context.Context, app string, kind events.Kind, func
 	}
 	for _, q := range info.GetQueues() {
 		if rule := c.ruleOf(app, q.GetQueue()); rule != nil && (function == "" || rule.Function == function) {
-			found = append(found, callQueue{q, rule})
+			found = append(found, callQueue{QueueInfo: q, rule: rule})
 		}
 	}
 	return found, nil

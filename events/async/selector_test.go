@@ -87,7 +87,7 @@ func TestOneSelectorListsRedrivesAndCancels(t *testing.T) {
 		expect(o.listed(Selector{ErrorType: "Slow"}), "a-Slow b-Slow")
 		expect(o.listed(Selector{Until: later, Status: dispatch.StatusFailed}), "a-Bad a-Slow")
 		expect(o.listed(Selector{Since: later}), "b-Bad b-Slow b-delayed b-hangs b-ok")
-		expect(o.listed(Selector{Function: "other"})+o.listed(Selector{Group: "nobody"}), "")
+		expect(o.listed(Selector{Function: "f:live", Group: "c"})+o.listed(Selector{Group: "nobody"}), "")
 
 		fixed.Store(true)
 		expect(fmt.Sprint(o.calls.RedriveAll(t.Context(), "default", Selector{Group: "a", ErrorType: "Slow"})), "1 <nil>")
@@ -129,7 +129,7 @@ func TestCancelTakesAWholeBacklogAndAGroupCostsOnlyItsOwnCalls(t *testing.T) {
 			calls[i] = &dispatch.Submission{Call: plugins.NewCall(fmt.Sprint("c", batch, "-", i), "default", "f", "", nil), Delay: time.Hour}
 		}
 		calls[0].Group = "few"
-		if _, err := o.calls.AcceptAll(ctx, fmt.Sprint(batch), calls); err != nil {
+		if err := o.calls.Accept(ctx, fmt.Sprint(batch), calls...); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -121,7 +121,7 @@ func (c *Calls) storeStream(ctx context.Context, m *eventspb.Message, r io.Reade
 	sum := sha256.New()
 	data, err := c.cfg.Objects.WriteData(ctx, io.TeeReader(r, sum))
 	if err != nil {
-		return fmt.Errorf("store event payload: %w", err)
+		return err
 	}
 	pieces := data.GetPieces()
 	if len(pieces) == 0 {
@@ -161,9 +161,9 @@ func (c *Calls) bindObjects(ctx context.Context, call *dispatch.Submission) erro
 	return nil
 }
 
-// checkKeys returns an error if a message names an object that cannot exist.
-func checkKeys(m *eventspb.Message) error {
-	for _, name := range []*eventspb.ObjectName{m.GetInput(), m.GetOutput()} {
+// checkKeys returns an error if one of the names, which may be nil, is that of an object that cannot exist.
+func checkKeys(names ...*eventspb.ObjectName) error {
+	for _, name := range names {
 		if name == nil {
 			continue
 		}

@@ -14,7 +14,7 @@ import (
 // AnyFailures makes Wait outlast all of a call's attempts.
 const AnyFailures = math.MaxInt32
 
-// needlessWakePause follows a wait that has ended early with nothing to report, as it does with a leader of an earlier build.
+// needlessWakePause follows a wait that has ended early with nothing to report, so that the waits cannot spin.
 const needlessWakePause = 100 * time.Millisecond
 
 // Wait follows a call from the status that [Calls.Status] has returned. It returns a new one as soon as

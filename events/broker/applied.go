@@ -18,6 +18,9 @@ func (l *leaseManager) onApplied(txns []*eventspb.Txn, results []*eventspb.TxnRe
 		for _, r := range out.GetReplaced() {
 			l.purged(l.queue(r.GetQueue()), []uint64{r.GetSeq()})
 		}
+		for _, m := range out.GetMarked() {
+			l.marked(l.queue(m.GetQueue()), m.GetSeq())
+		}
 		for _, u := range out.GetUnblocked() {
 			q := l.queue(u.GetQueue())
 			for _, seq := range u.GetSeqs() {
@@ -28,16 +31,19 @@ func (l *leaseManager) onApplied(txns []*eventspb.Txn, results []*eventspb.TxnRe
 }
 
 // refused rechecks a message if the leader's own settlement was refused, or that of an
-// overtaken lease.
+// overtaken lease. If a mark has ruled out the outcome that a holder has sent, it ends that message.
 func (l *leaseManager) refused(txn *eventspb.Txn, r *eventspb.Refusal) {
 	if r.GetCode() != eventspb.RefusalCode_REFUSAL_CODE_LEASE {
 		return
 	}
 	for _, s := range txn.GetSettles() {
 		c := l.find(s.GetLease())
-		awaitsResult := c != nil && (c.settling || c.overtaken)
-		if awaitsResult && sameGrant(c.pb(), s.GetLease()) {
+		switch {
+		case c == nil || !sameGrant(c.pb(), s.GetLease()):
+		case c.settling || c.overtaken:
 			l.recheck(c)
+		case c.marked && len(txn.GetSettles()) == 1: // the holder repeats several settlements one by one
+			l.finish(c, &eventspb.Settle{Lease: c.pb(), Verdict: eventspb.Verdict_VERDICT_DONE, Ending: eventspb.Ending_ENDING_FAILED})
 		}
 	}
 }
@@ -72,6 +78,9 @@ func (l *leaseManager) applied(txn *eventspb.Txn) {
 
 // purged forgets removed messages. Without seqs, the queue has only its leased messages left.
 func (l *leaseManager) purged(q *queueState, seqs []uint64) {
+	for group := range l.waiters {
+		l.wakeWaiters(group)
+	}
 	if len(seqs) == 0 {
 		l.restart(q)
 		return
@@ -100,6 +109,9 @@ func (l *leaseManager) settled(s *eventspb.Settle) {
 		l.endCall(c, s)
 		c.endGroupCall(s)
 		l.drop(c)
+		if c.marked { // it has ended, whatever the verdict
+			return
+		}
 	default:
 		q.forget(seq)
 		if q.keyed || q.barrier != 0 {

@@ -105,7 +105,7 @@ func (l *leader) await(ctx context.Context, req *eventspb.BrowseRequest) (gone b
 	var changed <-chan struct{}
 	stop := func() {}
 	defer func() { stop() }()
-	for {
+	for waiter := req.GetWaiter(); ; {
 		m, err := l.store.Find(req.GetPrefix(), req.GetId())
 		retried := req.GetWaitAttempt() != 0 && m.GetAttempt() > req.GetWaitAttempt()
 		if m == nil || m.GetState() == eventspb.State_STATE_DEAD || retried {
@@ -117,6 +117,14 @@ func (l *leader) await(ctx context.Context, req *eventspb.BrowseRequest) (gone b
 			changed, stop = l.watchers.watch(m.GetQueue(), m.GetSeq())
 			watched = &eventspb.Stored{Queue: m.GetQueue(), Seq: m.GetSeq()} // without its payload
 			continue
+		}
+		if waiter != nil {
+			_, done, err := l.beginWait(ctx, waiter, m)
+			if err != nil {
+				return false, err
+			}
+			defer done()
+			waiter = nil
 		}
 		select {
 		case <-changed:
@@ -132,7 +140,7 @@ func (l *leader) await(ctx context.Context, req *eventspb.BrowseRequest) (gone b
 }
 
 // Await blocks until the message that req names by its ID is done, dead or removed, or until req.WaitMs has passed.
-// gone means that it is neither live nor a dead letter. A leader of an earlier build answers at once.
+// gone means that it is neither live nor a dead letter.
 func (c *Client) Await(ctx context.Context, req *eventspb.BrowseRequest) (gone bool, err error) {
 	deadline := time.Now().Add(min(time.Duration(req.GetWaitMs())*time.Millisecond, events.MaxWait))
 	ctx, cancel := context.WithDeadline(ctx, deadline.Add(callTimeout))
@@ -140,6 +148,7 @@ func (c *Client) Await(ctx context.Context, req *eventspb.BrowseRequest) (gone b
 	err = c.finder.poll(ctx, func(ctx context.Context, leader eventspb.EventsClient) error {
 		res, err := leader.Browse(ctx, &eventspb.BrowseRequest{
 			Prefix: req.GetPrefix(), Id: req.GetId(), Brief: true, WaitAttempt: req.GetWaitAttempt(), WaitMs: time.Until(deadline).Milliseconds(),
+			Waiter: events.WaiterOf(ctx),
 		})
 		gone = err == nil && len(res.GetMessages()) == 0
 		return err

@@ -15,7 +15,6 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/backoff"
-	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/rpcwait"
 )
 
@@ -71,9 +70,7 @@ func (c *Client) Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outco
 func (c *Client) commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error) {
 	if next := events.AsSuccessor(ctx, txn); next != nil {
 		out, err := c.send(ctx, next)
-		_, taken := errors.AsType[*events.ConditionError](err)
-		upgrading := errors.Is(err, errdefs.ErrConflict) // some nodes know no successors
-		if !taken && !upgrading {
+		if _, taken := errors.AsType[*events.ConditionError](err); !taken {
 			return out, err
 		}
 	}
@@ -86,7 +83,9 @@ func (c *Client) send(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome
 		return nil, fmt.Errorf("%w: only the leader may feed or trim", events.ErrInvalid)
 	}
 	events.AddCause(ctx, txn)
-	c.dropUnusableWaits(ctx, txn)
+	if err := c.adaptToCluster(ctx, txn); err != nil {
+		return nil, err
+	}
 	size, features, err := measure(txn)
 	if err != nil {
 		return nil, err
@@ -191,25 +190,23 @@ func (c *Client) Lease(ctx context.Context, req *eventspb.LeaseRequest) ([]*even
 	return works, nil
 }
 
-// renewIfOld renews the exclusive leases of a response that was long on its way, and returns the time from which they count.
+// renewIfOld renews the leases of a response that was long on its way, and returns the time from which they count.
 func renewIfOld(ctx context.Context, leader eventspb.EventsClient, res *eventspb.LeaseResponse, sent time.Time) time.Time {
 	waited := time.Duration(res.GetWaitedMs()) * time.Millisecond
 	if time.Since(sent)-waited < renewEvery {
 		return sent
 	}
-	var exclusive []*eventspb.Lease
+	var leases []*eventspb.Lease
 	for _, b := range res.GetBatches() {
 		for _, d := range b.GetDeliveries() {
-			if d.GetLease().GetExclusive() {
-				exclusive = append(exclusive, d.GetLease())
-			}
+			leases = append(leases, d.GetLease())
 		}
 	}
-	if exclusive == nil {
+	if leases == nil {
 		return sent
 	}
 	again := time.Now()
-	if renewed, err := leader.Renew(ctx, &eventspb.RenewRequest{Leases: exclusive}); err != nil || len(renewed.GetLost()) > 0 {
+	if renewed, err := leader.Renew(ctx, &eventspb.RenewRequest{Leases: leases}); err != nil || len(renewed.GetLost()) > 0 {
 		return sent
 	}
 	res.WaitedMs = 0
@@ -289,8 +286,8 @@ func (c *Client) renewAll(ctx context.Context, leases []*eventspb.Lease, grants 
 		return
 	}
 	c.held.dropUpTo(grants, events.ErrLeaseLost, res.GetLost()...)
-	c.held.confirm(sent, leases)
 	c.held.cancel(res.GetCancelled()...)
+	c.held.confirm(sent, leases)
 }
 
 // Read implements events.Log.

@@ -7,9 +7,6 @@ import (
 	"strconv"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/rpcwait"
@@ -22,13 +19,14 @@ func (c *Client) CountGroup(ctx context.Context, app, group string, wait time.Du
 	ctx, cancel := rpcwait.WithTimeout(ctx, wait+callTimeout, nil)
 	defer cancel()
 	err = c.finder.poll(ctx, func(ctx context.Context, leader eventspb.EventsClient) error {
-		res, err := leader.CountGroup(ctx, &eventspb.CountGroupRequest{App: app, Group: group, WaitMs: time.Until(until).Milliseconds()})
+		req := &eventspb.CountGroupRequest{App: app, Group: group, WaitMs: time.Until(until).Milliseconds()}
+		if wait > 0 {
+			req.Waiter = events.WaiterOf(ctx)
+		}
+		res, err := leader.CountGroup(ctx, req)
 		info = res.GetGroup()
 		return err
 	})
-	if status.Code(err) == codes.Unimplemented { // a leader of an older build, so no message can have a group yet
-		return &eventspb.GroupInfo{}, nil
-	}
 	if err != nil {
 		return nil, fmt.Errorf("count the group %q: %w", group, err)
 	}
@@ -51,53 +49,71 @@ func (l *leader) countGroup(ctx context.Context, req *eventspb.CountGroupRequest
 	if err := l.awaitReports(ctx); err != nil { // or running messages would seem to wait
 		return nil, err
 	}
-	if req.GetWaitMs() > 0 {
-		if err := l.awaitDrained(ctx, req); err != nil {
-			return nil, err
-		}
-	}
-	var info *eventspb.GroupInfo
-	var readErr error
-	err := l.leases.do(ctx, func() { // so that no lease is granted between the two counts
-		var id uint64
-		id, info, readErr = l.store.Group(req.GetApp(), req.GetGroup())
-		for _, queue := range info.GetQueues() {
-			info.Running += uint64(len(l.leases.leased(queue, id)))
-		}
-		info.Running = min(info.GetRunning(), info.GetWaiting()) // the store learns of a settlement first
-		info.Waiting -= info.GetRunning()
-	})
+	waiterGroup, done, err := l.beginWait(ctx, req.GetWaiter(), nil)
 	if err != nil {
-		return nil, err // the posted function may still write info
+		return nil, err
 	}
-	return info, readErr
-}
-
-// awaitDrained blocks until a group has no live message, or the request's time is over.
-func (l *leader) awaitDrained(ctx context.Context, req *eventspb.CountGroupRequest) error {
+	defer done()
 	timeout := time.NewTimer(min(time.Duration(req.GetWaitMs())*time.Millisecond, events.MaxWait))
 	defer timeout.Stop()
-	id, info, err := l.store.Group(req.GetApp(), req.GetGroup())
-	for err == nil && info.GetWaiting() > 0 {
-		name := drainedName(id)
-		drained := l.drained.wait(name)
-		watched := id
-		id, info, err = l.store.Group(req.GetApp(), req.GetGroup())
-		if err != nil || info.GetWaiting() == 0 || id != watched {
-			l.drained.notify(name) // frees the entry, which the group's last message does otherwise
+	var watched uint64
+	var drained <-chan struct{}
+	for waiting := req.GetWaitMs() > 0; ; {
+		id, info, err := l.countsOf(ctx, req, waiterGroup)
+		finished := info.GetWaiting()+info.GetRunning() == 0
+		if watched != 0 && finished {
+			l.drained.notify(drainedName(watched)) // frees the entry, if the group's last message has not
+		}
+		if err != nil || finished || !waiting {
+			return info, err
+		}
+		if watched != id { // a change between the count and the watch would be missed, so another count follows
+			watched = id
+			drained = l.drained.wait(drainedName(id))
 			continue
 		}
 		select {
 		case <-drained:
+			watched = 0
 		case <-timeout.C:
-			return nil
+			waiting = false
 		case <-l.leases.done:
-			return errLeadershipLost
+			return nil, errLeadershipLost
 		case <-ctx.Done():
-			return ctx.Err()
+			return nil, ctx.Err()
 		}
 	}
-	return err
+}
+
+// countsOf returns a group's ID and its counts. If it is the group of a handler that waits, they leave out all such handlers.
+func (l *leader) countsOf(ctx context.Context, req *eventspb.CountGroupRequest, waiterGroup uint64) (uint64, *eventspb.GroupInfo, error) {
+	var id uint64
+	var info *eventspb.GroupInfo
+	var readErr error
+	err := l.leases.do(ctx, func() { // so that no lease is granted between the two counts
+		id, info, readErr = l.store.Group(req.GetApp(), req.GetGroup())
+		l.leases.addRunning(id, info)
+		if id == waiterGroup {
+			info.Running -= min(info.GetRunning(), uint64(l.leases.waiters[id]))
+		}
+	})
+	if err != nil {
+		return 0, nil, err // the posted function may still write info
+	}
+	return id, info, readErr
+}
+
+// addRunning moves a group's leased messages from the waiting ones, where the store counts them, to the running ones.
+func (l *leaseManager) addRunning(group uint64, info *eventspb.GroupInfo) {
+	for _, queue := range info.GetQueues() {
+		for _, seq := range l.leased(queue, group) {
+			if !l.queues[queue].leases[seq].uncounted {
+				info.Running++
+			}
+		}
+	}
+	info.Running = min(info.GetRunning(), info.GetWaiting()) // the store learns of a settlement first
+	info.Waiting -= info.GetRunning()
 }
 
 func drainedName(group uint64) string { return strconv.FormatUint(group, 10) }

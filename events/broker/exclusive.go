@@ -16,7 +16,7 @@ const (
 	// orderedLease and jobLease are how long the leader waits for a renewal. The difference is
 	// the time that the call has to stop.
 	orderedLease, jobLease = orderedHold + events.StopTime, jobHold + 10*time.Second
-	// confirmEvery is how often a leader that grants exclusive leases checks that it still leads.
+	// confirmEvery is how often a leader that grants leases checks that it still leads.
 	confirmEvery = time.Second
 )
 
@@ -28,10 +28,6 @@ func exclusiveTimes(job bool) (hold, lease time.Duration) {
 	return orderedHold, orderedLease
 }
 
-func anyExclusive(leases []*eventspb.Lease) bool {
-	return slices.ContainsFunc(leases, (*eventspb.Lease).GetExclusive)
-}
-
 // sameGrant reports whether two leases of one message come from the same grant. The attempt
 // stays the same after a release, and when a new leader redelivers an unreported message.
 func sameGrant(a, b *eventspb.Lease) bool {
@@ -39,13 +35,14 @@ func sameGrant(a, b *eventspb.Lease) bool {
 	return a.GetAttempt() == b.GetAttempt() && (a.GetFence() == b.GetFence() || unfenced)
 }
 
-// ordered reports whether the queue promises that no other call overlaps a message with this key.
-func (q *queueState) ordered(key string) bool {
-	return q.policy.Serial || q.policy.Ordered && key != ""
+// ordered reports whether the queue promises that a message's call does not overlap with another.
+func (q *queueState) ordered(s *eventspb.Stored) bool {
+	hasKey := s.GetMessage().GetKey() != "" || s.GetReplaceKey() != ""
+	return q.policy.Serial || q.policy.Ordered && hasKey
 }
 
-// lease leases messages to a node. The next leader waits one lease duration from its election. An
-// exclusive lease must therefore start at a time when a quorum still followed this leader.
+// lease leases messages to a node. The leases must start at a time when a quorum still followed this leader: the next one waits
+// only one lease duration from its election, and a leader that was frozen does not know what has been cancelled since.
 func (l *leader) lease(ctx context.Context, node string, req *eventspb.LeaseRequest) (*eventspb.LeaseResponse, error) {
 	if l.isDeleted(req.GetQueue()) {
 		return nil, events.ErrDeleted
@@ -54,19 +51,19 @@ func (l *leader) lease(ctx context.Context, node string, req *eventspb.LeaseRequ
 	a := newLeaseRequest(node, req)
 	batches, err := l.leases.lease(ctx, a)
 	res := &eventspb.LeaseResponse{Batches: batches, Term: l.cfg.term}
-	if err != nil || a.fenced.IsZero() {
+	if err != nil || a.granted.IsZero() {
 		return res, err
 	}
 	led := l.confirmed.Load()
-	if led == nil || a.fenced.Sub(*led) > confirmEvery {
-		led = &a.fenced
+	if led == nil || a.granted.Sub(*led) > confirmEvery {
+		led = &a.granted
 		if err := l.proposer.readBarrier(ctx); err != nil {
 			l.leases.post(func() { l.leases.abandon(req.GetId()) })
 			return nil, err
 		}
 		l.confirmed.Store(led)
 	}
-	res.WaitedMs = min(a.fenced.Sub(arrived), led.Sub(arrived)).Milliseconds()
+	res.WaitedMs = min(a.granted.Sub(arrived), led.Sub(arrived)).Milliseconds()
 	return res, nil
 }
 
@@ -88,12 +85,32 @@ func (l *leaseManager) abandon(request uint64) {
 // also holds back newer messages.
 func (l *leaseManager) quarantined(q *queueState, s *eventspb.Stored) bool {
 	job := q.policy.Exclusive && !l.jobsQuarantine.IsZero()
-	ordered := !l.orderQuarantine.IsZero() && q.ordered(s.GetMessage().GetKey())
+	ordered := !l.orderQuarantine.IsZero() && q.ordered(s)
 	if !job && !ordered {
 		return false
 	}
 	oneAtATime := q.policy.Serial || job && q.policy.MaxInFlight == 1
-	return s.GetSeq() <= q.inherited || q.inherited > 0 && oneAtATime
+	inheritsKey := q.inheritedKeys[s.GetMessage().GetKey()] || q.inheritedKeys[s.GetReplaceKey()]
+	return s.GetSeq() <= q.inherited || q.inherited > 0 && oneAtATime || inheritsKey
+}
+
+// keepQuarantine passes the quarantine of a message that is about to be removed on to the later ones with its keys.
+// replaceKey is the one with which it is being replaced, if any.
+func (l *leaseManager) keepQuarantine(q *queueState, seq uint64, replaceKey string) {
+	over := l.orderQuarantine.IsZero() && (l.jobsQuarantine.IsZero() || !q.policy.Exclusive)
+	if over || seq > q.inherited {
+		return
+	}
+	s, err := l.store.Message(q.name, seq)
+	l.report(err)
+	if s == nil || s.GetDueMs() > l.began.UnixMilli() || !l.quarantined(q, s) {
+		return
+	}
+	for _, key := range [...]string{s.GetMessage().GetKey(), s.GetReplaceKey(), replaceKey} {
+		if key != "" {
+			q.inheritedKeys[key] = true
+		}
+	}
 }
 
 // allReported shortens the quarantine of ordered messages, because every node has reported its
@@ -112,7 +129,11 @@ func (l *leaseManager) endQuarantine(now time.Time) {
 		}
 		*end = time.Time{}
 		l.settleJournaled()
+		l.endUnheld()
 		for _, q := range l.queues {
+			if l.orderQuarantine.IsZero() && l.jobsQuarantine.IsZero() {
+				clear(q.inheritedKeys)
+			}
 			if q.skipped {
 				l.restart(q)
 			}
@@ -120,11 +141,17 @@ func (l *leaseManager) endQuarantine(now time.Time) {
 	}
 }
 
-// countHeld adds n to the leases of a node.
-func (q *queueState) countHeld(node string, n int) {
-	q.held[node] += n
-	if q.held[node] == 0 {
-		delete(q.held, node)
+// countHeld adds n to the leases of c's node.
+func (c *messageLease) countHeld(n int) {
+	addTo(c.queue.held, c.node, n)
+	addTo(c.queue.heldByVersion, holder{c.node, c.version}, n)
+}
+
+// addTo changes a count in a map that keeps no zeros.
+func addTo[K comparable](counts map[K]int, key K, n int) {
+	counts[key] += n
+	if counts[key] == 0 {
+		delete(counts, key)
 	}
 }
 

@@ -34,21 +34,25 @@ type messageLease struct {
 	lost    uint32 // leases lost before this one
 	key     string
 	node    string
-	// group and replaceKey are as in eventspb.Stored. charged is set if the lease stands for a call of that group.
-	group      uint64
-	replaceKey string
-	charged    *groupState
-	until      time.Time
-	index      int    // the heap index, or -1
-	request    uint64 // the ID of the request that it was granted to, or 0
+	// version is the number of the one that the message calls, or 0.
+	version uint64
+	// group and uncounted are as in eventspb.Stored. charged is set if the lease stands for a call of that group.
+	group     uint64
+	uncounted bool
+	charged   *groupState
+	// waits counts the requests with which its handler is waiting. See waiters.go.
+	waits   int
+	until   time.Time
+	index   int    // the heap index, or -1
+	request uint64 // the ID of the request that it was granted to, or 0
 	// exclusive, job and fence are as in eventspb.Lease.
 	exclusive, job bool
 	fence          uint64
 	// overtaken means that the holder of an earlier grant has settled the message. The lease
 	// still blocks the key until its own holder has finished.
 	overtaken bool
-	// cancelled means that the holder should stop processing.
-	cancelled bool
+	// marked means that the message has an eventspb.Mark, and cancelled that the holder should stop processing.
+	marked, cancelled bool
 	// settling means that the leader has proposed a settlement.
 	settling bool
 	// stretched means that it has been extended for a slow link since its last renewal.
@@ -65,6 +69,16 @@ type messageLease struct {
 	// counted means that the queue's window waits for the end of its call.
 	counted bool
 	ticket  window.Ticket
+}
+
+// newLease returns a lease that has neither been added nor been given an expiry.
+func newLease(q *queueState, s *eventspb.Stored, node string) *messageLease {
+	c := &messageLease{
+		queue: q, seq: s.GetSeq(), attempt: s.GetAttempt(), lost: s.GetLost(), key: s.GetMessage().GetKey(), node: node,
+		group: s.GetGroupId(), uncounted: s.GetUncounted(),
+	}
+	c.noteMark(s)
+	return c
 }
 
 func (c *messageLease) pb() *eventspb.Lease {
@@ -108,9 +122,8 @@ func (h *leaseHeap) Pop() any {
 // add records a lease.
 func (l *leaseManager) add(c *messageLease) {
 	c.queue.leases[c.seq] = c
-	c.queue.countHeld(c.node, 1)
+	c.countHeld(1)
 	delete(c.queue.released, c.seq)
-	c.queue.trackReplaceable(c, true)
 	if c.key != "" {
 		c.queue.busyKeys[c.key]++
 	}
@@ -123,12 +136,16 @@ func (l *leaseManager) drop(c *messageLease) {
 	if c.queue.leases[c.seq] != c {
 		return
 	}
+	if c.waits > 0 {
+		c.waits = 1
+		l.countWait(c, -1)
+	}
 	delete(c.queue.leases, c.seq)
-	c.queue.trackReplaceable(c, false)
+	l.wakeWaiters(c.group)
 	l.endCall(c, nil)
 	c.endGroupCall(nil)
 	if !c.vacated {
-		c.queue.countHeld(c.node, -1)
+		c.countHeld(-1)
 	}
 	if c.runner != nil {
 		c.runner.leases--
@@ -178,17 +195,21 @@ func (l *leaseManager) renew(node string, req *eventspb.RenewRequest) *eventspb.
 		c.until = l.now().Add(l.duration(c.queue.policy, time.Duration(req.GetLeaseMs())*time.Millisecond, c.queue.policy.Serve))
 		if c.exclusive {
 			_, length := exclusiveTimes(c.job)
-			if !c.vacated {
-				c.queue.countHeld(c.node, -1)
-				c.queue.countHeld(node, 1)
-			}
-			c.node = node // a lease from the journal has no node yet
+			c.moveTo(node) // a lease from the journal has no node yet
 			c.until = l.now().Add(length)
 		}
 		c.stretched = false
 		heap.Fix(&l.expiries, c.index)
 	}
 	return res
+}
+
+func (c *messageLease) moveTo(node string) {
+	if !c.vacated {
+		c.countHeld(-1)
+		defer c.countHeld(1)
+	}
+	c.node = node
 }
 
 // renewArriving extends the leases that are on their way to a node.
@@ -221,11 +242,13 @@ func (l *leaseManager) adopt(node string, held *eventspb.Held) *messageLease {
 	}
 	q := l.queue(pb.GetQueue())
 	q.forget(pb.GetSeq())
-	c := &messageLease{
-		queue: q, seq: pb.GetSeq(), attempt: pb.GetAttempt(), lost: s.GetLost(), key: s.GetMessage().GetKey(), node: node,
-		until: l.now().Add(l.duration(q.policy, 0, q.policy.Serve)), exclusive: pb.GetExclusive(), job: pb.GetJob(), fence: pb.GetFence(),
-		group: s.GetGroupId(), replaceKey: s.GetReplaceKey(),
-	}
+	placement := q.placement(s)
+	c := newLease(q, s, node)
+	c.version = uint64(placement.Version.Number)
+	c.until = l.now().Add(l.duration(q.policy, 0, q.policy.Serve))
+	c.exclusive = pb.GetExclusive()
+	c.job = pb.GetJob()
+	c.fence = pb.GetFence()
 	if c.exclusive {
 		_, length := exclusiveTimes(c.job)
 		c.until = l.now().Add(length)
@@ -234,8 +257,8 @@ func (l *leaseManager) adopt(node string, held *eventspb.Held) *messageLease {
 		c.until = l.now().Add(time.Duration(ms) * time.Millisecond)
 	}
 	l.add(c)
-	l.beginGroupCall(c)                                    // each lease counts, because its batch is unknown
-	if q.policy.Batch <= 1 && q.placement(s).Timeout > 0 { // of larger batches, the calls are unknown
+	l.beginGroupCall(c)                               // each lease counts, because its batch is unknown
+	if q.policy.Batch <= 1 && placement.Timeout > 0 { // of larger batches, the calls are unknown
 		c.countCall()
 	}
 	return c
@@ -287,9 +310,7 @@ func (l *leaseManager) settleLost(c *messageLease) {
 	switch {
 	case c.cancelled:
 		s.Verdict = eventspb.Verdict_VERDICT_DONE
-		if c.group != 0 {
-			s.Ending = eventspb.Ending_ENDING_CANCELLED
-		}
+		s.Ending = eventspb.Ending_ENDING_CANCELLED
 	case int(c.lost)+1 >= attempts:
 		s.Verdict = eventspb.Verdict_VERDICT_DEAD
 	case c.lost >= 2 && c.queue.policy.Serve:
@@ -320,4 +341,7 @@ const settleTimeout = 2 * time.Second
 func (l *leaseManager) recheck(c *messageLease) {
 	l.drop(c)
 	l.rescan(c.queue, c.seq)
+	if c.marked {
+		l.marked(c.queue, c.seq)
+	}
 }

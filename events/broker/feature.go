@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -78,17 +77,20 @@ func refuseInvalid(txn *eventspb.Txn) *eventspb.TxnResult {
 	}}
 }
 
-// dropUnusableWaits removes Settle.waited_ms unless the cluster can begin to use that field now. A settlement must
-// not fail for it, or finished work would be repeated. The messages then only seem older than they are.
-func (c *Client) dropUnusableWaits(ctx context.Context, txn *eventspb.Txn) {
-	if !slices.ContainsFunc(txn.GetSettles(), func(s *eventspb.Settle) bool { return s.GetWaitedMs() != 0 }) {
-		return
+// adaptToCluster sets Replace.supersede. While the cluster has nodes of 0.3, it instead clears Append.uncounted, which they lack too.
+func (c *Client) adaptToCluster(ctx context.Context, txn *eventspb.Txn) error {
+	if !replaces(txn) && !slices.ContainsFunc(txn.GetAppends(), (*eventspb.Append).GetUncounted) {
+		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	if c.finder.broker.cfg.RequireFeatures(ctx, feature.Used(&eventspb.Settle{WaitedMs: 1})) != nil {
-		for _, s := range txn.GetSettles() {
-			s.WaitedMs = 0
+	err := c.finder.broker.cfg.RequireFeatures(ctx, feature.Used(&eventspb.Append{Uncounted: true, Replace: &eventspb.Replace{Supersede: true}}))
+	if err != nil && !errors.Is(err, errdefs.ErrConflict) {
+		return err
+	}
+	for _, a := range txn.GetAppends() {
+		a.Uncounted = a.GetUncounted() && err == nil
+		if a.GetReplace() != nil {
+			a.Replace.Supersede = err == nil
 		}
 	}
+	return nil
 }

@@ -18,6 +18,9 @@ import (
 // grantBytes limits the message bytes in one response.
 const grantBytes = 1 << 20
 
+// searchEvery is how often the leader reads up to scanBudget messages to find one of a version for which a node has room.
+const searchEvery = 250 * time.Millisecond
+
 // maxOffers is how many offers of a request count, because each pass looks at all of them. A node offers one lease of a queue.
 const maxOffers = 256
 
@@ -31,8 +34,9 @@ type leaseRequest struct {
 	lease, wait        time.Duration
 	hold, ahead        map[string]int32 // see eventspb.LeaseRequest
 	defaultHold        int32
+	byVersion          bool
 	offers             []*eventspb.Lease
-	fenced             time.Time // when it was granted exclusive leases, or zero
+	granted            time.Time // when it was granted leases that its node renews, or zero
 	got                []*eventspb.Batch
 	bytes              int
 	reply              chan []*eventspb.Batch // capacity 1, so sending never blocks
@@ -43,7 +47,7 @@ func newLeaseRequest(node string, req *eventspb.LeaseRequest) *leaseRequest {
 	a := &leaseRequest{
 		id: req.GetId(), wait: min(time.Duration(req.GetWaitMs())*time.Millisecond, events.MaxWait),
 		node: node, queue: req.GetQueue(), remaining: max(int(req.GetMax()), 1), batches: int(req.GetBatches()),
-		hold: req.GetHold(), ahead: req.GetAhead(), offers: offers, defaultHold: req.GetDefaultHold(),
+		hold: req.GetHold(), ahead: req.GetAhead(), offers: offers, defaultHold: req.GetDefaultHold(), byVersion: req.GetByVersion(),
 		lease: time.Duration(req.GetLeaseMs()) * time.Millisecond, reply: make(chan []*eventspb.Batch, 1),
 	}
 	if a.batches <= 0 {
@@ -229,7 +233,7 @@ func (l *leaseManager) offer(q *queueState, now time.Time) (granted, early bool)
 		l.leaveLine(q)
 		return false, false
 	}
-	if !l.anyDemand(q) {
+	if !l.anyDemand(q, now) {
 		l.agenda.forRequest[q] = true
 		l.leaveLine(q)
 		return false, false
@@ -264,31 +268,49 @@ func (l *leaseManager) anyOpen() bool {
 	return false
 }
 
-func (l *leaseManager) anyDemand(q *queueState) bool {
+// anyDemand reports whether it is worth looking at a queue's messages. A node that is full of one version asks
+// for any other, and the queue may have one somewhere. So that it is not searched in every pass, that counts only every searchEvery.
+func (l *leaseManager) anyDemand(q *queueState, now time.Time) bool {
 	for _, a := range l.askers {
-		if a.demand(q) != none {
+		if a.demand(q, q.lastVersion) != none {
 			return true
 		}
+		for version, lane := range q.lanes {
+			hasMessages := lane.ready > 0 || lane.parked.first() != nil || lane.retries.first() != nil
+			if hasMessages && a.demand(q, uint64(version.Number)) != none {
+				return true
+			}
+		}
 	}
-	return false
+	if now.Sub(q.searchedAt) < searchEvery {
+		l.agenda.wakeBy(q, q.searchedAt.Add(searchEvery))
+		return false
+	}
+	q.searchedAt = now
+	return true
 }
 
 // open reports whether the request accepts another batch.
 func (a *leaseRequest) open() bool { return a.remaining > 0 && a.batches > 0 && a.bytes < grantBytes }
 
-// demand returns whether the request's node wants another batch of q. a may be nil.
-func (a *leaseRequest) demand(q *queueState) demand {
+// demand returns whether the request's node wants another batch of q that calls a version. a may be nil.
+func (a *leaseRequest) demand(q *queueState, version uint64) demand {
 	if a == nil || !a.open() {
 		return none
 	}
-	hold := int(a.hold[q.name])
-	room := hold - int(a.ahead[q.name])
+	key, held := q.name, q.held[a.node]
+	if a.byVersion {
+		key = events.HoldKey(q.name, version)
+		held = q.heldByVersion[holder{a.node, version}]
+	}
+	hold := int(a.hold[key])
+	room := hold - int(a.ahead[key])
 	if hold == 0 {
 		hold = int(a.defaultHold)
 		room = 1
 	}
 	size := max(q.policy.Batch, 1)
-	switch held := q.held[a.node]; {
+	switch {
 	case hold == 0, held < min(room, hold)*size:
 		return atOnce
 	case held < hold*size:
@@ -314,7 +336,8 @@ func (l *leaseManager) grantBatch(q *queueState, first int, a *leaseRequest, n i
 			return false
 		}
 	}
-	b := &eventspb.Batch{Queue: q.name}
+	b := &eventspb.Batch{Queue: q.name, Version: uint64(head.Version.Number)}
+	q.lastVersion = b.GetVersion()
 	open := map[string]bool{} // keys whose next message may join the batch
 	for i := first; i < len(q.ready) && len(b.GetDeliveries()) < n && a.bytes < grantBytes; {
 		r := q.ready[i]
@@ -323,7 +346,7 @@ func (l *leaseManager) grantBatch(q *queueState, first int, a *leaseRequest, n i
 			continue
 		}
 		q.removeReady(i)
-		b.Deliveries = append(b.Deliveries, l.grant(q, r.Stored, a, now))
+		b.Deliveries = append(b.Deliveries, l.grant(q, r.Stored, b.GetVersion(), a, now))
 		open[r.GetMessage().GetKey()] = true
 	}
 	for _, f := range followers {
@@ -332,10 +355,9 @@ func (l *leaseManager) grantBatch(q *queueState, first int, a *leaseRequest, n i
 		}
 		s, err := l.store.Message(q.name, f.seq)
 		l.report(err)
-		open[f.key] = s.GetAttempt() == 1 && s.GetDueMs() <= now.UnixMilli() && q.leases[f.seq] == nil
-		open[f.key] = open[f.key] && !l.atLimit(q, s.GetGroupId(), now) && !q.withhold(s)
+		open[f.key] = s.GetAttempt() == 1 && !l.atLimit(q, s.GetGroupId(), now) && l.mayLease(q, s, now)
 		if open[f.key] {
-			b.Deliveries = append(b.Deliveries, l.grant(q, s, a, now))
+			b.Deliveries = append(b.Deliveries, l.grant(q, s, b.GetVersion(), a, now))
 		}
 	}
 	l.chargeGroups(q, b)
@@ -383,20 +405,21 @@ func (l *leaseManager) followers(q *queueState, limit int) (found []follower) {
 }
 
 // grant leases one message to a request.
-func (l *leaseManager) grant(q *queueState, s *eventspb.Stored, a *leaseRequest, now time.Time) *eventspb.Delivery {
-	c := &messageLease{
-		queue: q, seq: s.GetSeq(), attempt: s.GetAttempt(), lost: s.GetLost(), key: s.GetMessage().GetKey(), node: a.node, request: a.id,
-		group: s.GetGroupId(), replaceKey: s.GetReplaceKey(),
+func (l *leaseManager) grant(q *queueState, s *eventspb.Stored, version uint64, a *leaseRequest, now time.Time) *eventspb.Delivery {
+	c := newLease(q, s, a.node)
+	c.version = version
+	c.request = a.id
+	if a.queue == "" {
+		a.granted = now
 	}
 	q.served = store.LineOf(s)
 	q.yielded = false
 	length := l.duration(q.policy, a.lease, a.queue == "")
-	if a.queue == "" && (q.policy.Exclusive || q.ordered(c.key)) {
+	if a.queue == "" && (q.policy.Exclusive || q.ordered(s)) {
 		l.fence++
 		c.exclusive = true
 		c.job = q.policy.Exclusive
 		c.fence = l.fence
-		a.fenced = now
 		_, length = exclusiveTimes(c.job)
 	}
 	c.until = now.Add(length)

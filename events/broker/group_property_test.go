@@ -26,6 +26,7 @@ type modelCall struct {
 	status     string // waiting, running, succeeded, failed, dead or cancelled
 	due        time.Time
 	retry      bool
+	superseded bool
 	lease      *eventspb.Lease
 }
 
@@ -133,15 +134,16 @@ func (m *groupModel) submit(n int) {
 
 func (m *groupModel) replace() {
 	key := fmt.Sprint("r", m.IntN(2))
-	for _, c := range m.with("waiting") {
+	for _, c := range m.with("waiting", "running", "dead") {
 		if c.replaceKey == key {
-			c.status = "cancelled"
+			c.status = map[string]string{"waiting": "cancelled", "running": "running", "dead": "failed"}[c.status]
+			c.superseded = true
 		}
 	}
 	c, a := m.newCall(m.someGroup())
 	c.replaceKey = key
 	a.Dedup = key
-	a.Replace = &eventspb.Replace{}
+	a.Replace = &eventspb.Replace{Supersede: true}
 	c.seq = m.do(&eventspb.Txn{Appends: []*eventspb.Append{a}}).GetReceipts()[0].GetSeq()
 	if again := m.do(&eventspb.Txn{Appends: []*eventspb.Append{a}}).GetReceipts()[0]; !again.GetDuplicate() {
 		m.Fatalf("a repeated request has added %v", again)
@@ -156,7 +158,8 @@ func (m *groupModel) deliverable(node string) (found []*modelCall) {
 		running[c.GetGroup()]++
 	}
 	for _, c := range m.with("waiting", "running") {
-		behindKey := blocked[c.GetKey()]
+		behindKey := blocked[c.GetKey()] || blocked[c.replaceKey]
+		blocked[c.replaceKey] = c.replaceKey != ""
 		blocked[c.GetKey()] = c.GetKey() != ""
 		most := m.policy.PerGroup.MaxConcurrency
 		limited := most > 0 && running[c.GetGroup()] >= most
@@ -239,6 +242,9 @@ func (m *groupModel) settleOne(outcome int) {
 		c.status = "failed"
 	case 5:
 		s.Ending = eventspb.Ending_ENDING_CANCELLED
+		c.status = "cancelled"
+	}
+	if c.superseded && c.status != "succeeded" {
 		c.status = "cancelled"
 	}
 	m.do(&eventspb.Txn{Settles: []*eventspb.Settle{s}})

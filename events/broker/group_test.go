@@ -234,7 +234,9 @@ func TestReplaceTakesOnlyTheWaitingMessage(t *testing.T) {
 		send("fourth", true)
 		time.Sleep(2 * events.DedupWindow)
 		send("fifth", true)
-		o.finish(append(running, o.expect("fifth -")...)...)
+		o.expect("-")
+		o.finish(running...)
+		o.finish(o.expect("fifth -")...)
 		page, err := o.store.Range(&eventspb.RangeRequest{Keyspace: results, Group: "g", Max: 10})
 		var got []string
 		for _, item := range page.GetItems() {
@@ -259,14 +261,13 @@ func TestDeliveryTellsHowLongItsMessageHasWaited(t *testing.T) {
 	})
 }
 
-func TestSettlementGoesWithoutItsWaitBesideOlderNodes(t *testing.T) {
+func TestAppendGoesWithoutWhatOlderNodesLack(t *testing.T) {
 	t.Parallel()
-	for refusal, want := range map[error]int64{nil: 60_000, errdefs.ErrConflict: 0} {
+	for refusal, want := range map[error]bool{nil: true, errdefs.ErrConflict: false} {
 		c := &Client{finder: &finder{broker: &Broker{cfg: Config{RequireFeatures: func(context.Context, []string) error { return refusal }}}}}
-		txn := &eventspb.Txn{Settles: []*eventspb.Settle{{WaitedMs: 60_000}}}
-		c.dropUnusableWaits(t.Context(), txn)
-		if got := txn.GetSettles()[0].GetWaitedMs(); got != want {
-			t.Errorf("with the answer %v, the settlement has %d", refusal, got)
+		a := &eventspb.Append{Uncounted: true, Replace: &eventspb.Replace{}}
+		if err := c.adaptToCluster(t.Context(), &eventspb.Txn{Appends: []*eventspb.Append{a}}); err != nil || a.GetUncounted() != want || a.GetReplace().GetSupersede() != want {
+			t.Errorf("with the answer %v, the append is %v, %v", refusal, a, err)
 		}
 	}
 }

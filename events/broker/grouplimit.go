@@ -13,10 +13,11 @@ import (
 
 // groupState is what the limits of one group in one queue need. The messages without a group have one too.
 type groupState struct {
-	queue  *queueState
-	id     uint64
-	calls  int
-	bucket tokenBucket
+	queue *queueState
+	id    uint64
+	// calls counts those in progress, apart from the waiting ones. See waiters.go.
+	calls, waiting int
+	bucket         tokenBucket
 	// lines holds those that wait for a limit.
 	lines []*line
 	// wakeAt is when its earliest timer fires, or zero.
@@ -111,11 +112,15 @@ func (c *messageLease) endGroupCall(s *eventspb.Settle) {
 		return
 	}
 	c.charged = nil
-	g.calls--
+	if c.waits > 0 {
+		g.waiting--
+	} else {
+		g.calls--
+	}
 	g.resume()
 	if c.queue.policy.PerGroup.Rate.PerSecond > 0 {
 		g.bucket.tokens -= c.queue.extraCalls(s)
-	} else if g.calls == 0 {
+	} else if g.calls+g.waiting == 0 {
 		delete(c.queue.groups, g.id)
 	}
 }
@@ -124,7 +129,7 @@ func (c *messageLease) endGroupCall(s *eventspb.Settle) {
 func (q *queueState) forgetIdleGroups(now time.Time) {
 	rate := q.policy.PerGroup.Rate
 	for id, g := range q.groups {
-		if g.calls+len(g.lines) == 0 && (rate.PerSecond == 0 || g.bucket.full(rate, now)) {
+		if g.calls+g.waiting+len(g.lines) == 0 && (rate.PerSecond == 0 || g.bucket.full(rate, now)) {
 			delete(q.groups, id)
 		}
 	}

@@ -179,9 +179,13 @@ func (l *leader) commit(ctx context.Context, txns []*eventspb.Txn) ([]*eventspb.
 			defer done()
 		}
 	}
+	began := l.cfg.clock.Now()
 	applied, err := l.writer.commit(ctx, own...)
 	if err != nil {
 		return nil, err
+	}
+	if len(own) > 0 { // the leases of these messages then need no confirmation of their own
+		l.confirmed.Store(&began)
 	}
 	for i := range results {
 		if results[i] == nil {
@@ -221,8 +225,7 @@ func (l *leader) sanitize(txn *eventspb.Txn) *eventspb.Txn {
 	}
 }
 
-// cancel cancels the message with the given ID in a queue whose name starts with
-// prefix.
+// cancel implements events.Inspector's Cancel.
 func (l *leader) cancel(ctx context.Context, prefix, id string) (*eventspb.Stored, error) {
 	if err := l.proposer.readBarrier(ctx); err != nil {
 		return nil, err

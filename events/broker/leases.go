@@ -39,6 +39,8 @@ import (
 //	grant.go       the nodes' requests, and their batches
 //	expiry.go      renewing leases, and settling lost ones
 //	remove.go      keeping purges and replacements away from leased messages
+//	marks.go       ending the messages that were cancelled or replaced while leased
+//	waiters.go     handlers that wait for other calls
 type leaseManager struct {
 	store  *store.Store
 	policy func(queue string) events.Policy
@@ -53,6 +55,7 @@ type leaseManager struct {
 	counters  *counters
 	path      string // the journal's path
 	awaited   awaitedApps
+	drained   *notifier // the leader's
 
 	wake chan struct{} // capacity 1: the inbox is not empty
 	done chan struct{} // closed when run has returned
@@ -78,6 +81,8 @@ type leaseManager struct {
 	seen   map[string]time.Time
 	// buckets enforces the functions' rates.
 	buckets map[state.FunctionKey]*tokenBucket
+	// waiters counts the leases of each group whose handlers wait.
+	waiters map[uint64]int
 	// forgotAt is when forgetIdle last ran.
 	forgotAt time.Time
 	scratch  []candidate // for candidates
@@ -92,7 +97,7 @@ var errLeadershipLost = errors.New("leadership lost")
 
 func newLeaseManager(l *leader) *leaseManager {
 	return &leaseManager{
-		slack: l.cfg.slack,
+		slack: l.cfg.slack, drained: l.drained, waiters: map[uint64]int{},
 		store: l.store, policy: l.cfg.policy, writer: l.writer, now: l.cfg.clock.Now, log: l.cfg.log, counters: l.cfg.counters,
 		fleet: l.cfg.fleet, askers: map[string]*leaseRequest{}, seen: map[string]time.Time{}, buckets: map[state.FunctionKey]*tokenBucket{},
 		path: l.cfg.journal, wall: l.cfg.wall, fence: l.cfg.skip.FirstFence(l.cfg.term),

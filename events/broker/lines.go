@@ -149,11 +149,11 @@ func (q *queueState) placeAgain() {
 	}
 }
 
-// addReady makes a message ready, behind those of its priority. A retry goes before them.
-func (l *leaseManager) addReady(q *queueState, r *readyMessage) {
+// addReady makes a message ready, behind those of its priority, or before them if it is first.
+func (l *leaseManager) addReady(q *queueState, r *readyMessage, first bool) {
 	l.locate(r)
 	behind := rank(r.GetPriority())
-	if q.policy.Serve && isRetry(r.Stored) {
+	if first {
 		behind--
 	}
 	i := len(q.ready)

@@ -21,6 +21,8 @@ type localLeases struct {
 	// arriving is the ID of a request whose response has begun to arrive, or 0.
 	arriving atomic.Uint64
 
+	began time.Time
+
 	mu sync.Mutex
 	// term is the latest term to which this node has reported its leases. Grants from
 	// earlier terms are rejected, because the new leader does not know about them.
@@ -48,12 +50,16 @@ type localLease struct {
 	// until is the expiry time, or zero if the lease is renewed automatically.
 	until  time.Time
 	revoke context.CancelCauseFunc // nil if until is set
+	// lapsesAt is when a lease that is renewed automatically may have expired, as a duration since localLeases.began.
+	lapsesAt atomic.Int64
+	// length is how long it lasts from the sending of a renewal.
+	length time.Duration
 	// fence drops an exclusive lease that is not renewed in time. It is nil for others.
 	fence *time.Timer
 }
 
 func newLocalLeases() *localLeases {
-	l := &localLeases{wake: make(chan struct{}, 1), held: make(map[messageRef]*localLease)}
+	l := &localLeases{wake: make(chan struct{}, 1), held: make(map[messageRef]*localLease), began: time.Now()}
 	l.current, l.end = context.WithCancel(context.Background())
 	return l
 }
@@ -67,8 +73,8 @@ func (l *localLeases) expect(request uint64) {
 }
 
 // accept records granted leases and returns their tasks. renewed selects automatic
-// renewal. It returns nil if the grant comes from a stale term. Exclusive leases count from
-// when the request was sent, because the response may have been delayed.
+// renewal. It returns nil if the grant comes from a stale term. The leases count from
+// when the request was sent, plus its wait at the leader, because the response may have been delayed.
 func (l *localLeases) accept(res *eventspb.LeaseResponse, sent time.Time, renewed bool) []*events.Work {
 	age := time.Since(sent) - time.Duration(res.GetWaitedMs())*time.Millisecond
 	l.mu.Lock()
@@ -78,22 +84,26 @@ func (l *localLeases) accept(res *eventspb.LeaseResponse, sent time.Time, renewe
 	}
 	var works []*events.Work
 	for _, b := range res.GetBatches() {
-		w := &events.Work{Queue: b.GetQueue(), Wanted: b.GetWanted()}
+		w := &events.Work{Queue: b.GetQueue(), Version: b.GetVersion(), Wanted: b.GetWanted()}
 		for _, d := range b.GetDeliveries() {
 			task := &events.Task{Delivery: d}
-			one := &localLease{lease: d.GetLease(), grant: l.grants.Add(1)}
+			one := &localLease{lease: d.GetLease(), grant: l.grants.Add(1), length: time.Duration(d.GetLeaseMs()) * time.Millisecond}
 			if renewed {
 				task.Revoked, one.revoke = context.WithCancelCause(context.Background())
+				task.Lapsed = func() bool {
+					return task.Revoked.Err() != nil || time.Since(l.began) >= time.Duration(one.lapsesAt.Load())
+				}
 			} else {
-				one.until = time.Now().Add(time.Duration(d.GetLeaseMs()) * time.Millisecond)
+				one.until = time.Now().Add(one.length)
 			}
 			if one.lease.GetExclusive() {
-				hold, _ := exclusiveTimes(one.lease.GetJob())
-				if age >= hold {
+				one.length, _ = exclusiveTimes(one.lease.GetJob())
+				if age >= one.length {
 					one.revoke(events.ErrLeaseLost)
 				}
-				one.fence = time.AfterFunc(hold-age, func() { l.drop(events.ErrLeaseLost, one.lease) })
+				one.fence = time.AfterFunc(one.length-age, func() { l.drop(events.ErrLeaseLost, one.lease) })
 			}
+			one.lapsesAt.Store(int64(time.Since(l.began) + one.length - age))
 			l.held[refOf(d.GetLease())] = one
 			w.Tasks = append(w.Tasks, task)
 		}
@@ -167,14 +177,18 @@ func (l *localLeases) extend(c *eventspb.Lease, until time.Time) {
 	}
 }
 
-// confirm postpones the fences of leases whose renewal, sent at the given time, has succeeded.
+// confirm extends the leases whose renewal, sent at the given time, has succeeded.
 func (l *localLeases) confirm(sent time.Time, leases []*eventspb.Lease) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, c := range leases {
-		if one := l.held[refOf(c)]; one != nil && one.lease == c && one.fence != nil {
-			hold, _ := exclusiveTimes(c.GetJob())
-			one.fence.Reset(hold - time.Since(sent))
+		one := l.held[refOf(c)]
+		if one == nil || one.lease != c {
+			continue
+		}
+		one.lapsesAt.Store(int64(sent.Sub(l.began) + one.length))
+		if one.fence != nil {
+			one.fence.Reset(one.length - time.Since(sent))
 		}
 	}
 }

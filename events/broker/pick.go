@@ -39,6 +39,9 @@ func (l *leaseManager) fill(q *queueState, n int, now time.Time) (early bool) {
 	if q.hasGroupLimits() {
 		q.putBack(func(_ int, r *readyMessage) bool { return l.atLimit(q, r.GetGroupId(), now) })
 	}
+	if len(q.awaited) > 0 {
+		l.readyAwaited(q)
+	}
 	p := pick{leaseManager: l, q: q, now: now, n: n, budget: scanBudget}
 	p.takeTurns()
 	if p.added > 0 && q.ready[0].inputBytes > 0 && !q.hasGroupLimits() {
@@ -204,7 +207,7 @@ func (p *pick) take(ln *line, s *eventspb.Stored) bool {
 			return p.parked%scanBatch == 0 // the message gets its turn in the lane, and the next one may have another version
 		}
 	}
-	p.addReady(q, r)
+	p.addReady(q, r, q.policy.Serve && isRetry(s))
 	p.added++
 	return true
 }
@@ -212,11 +215,7 @@ func (p *pick) take(ln *line, s *eventspb.Stored) bool {
 // deliverable reports whether a message can be delivered now. Skipped messages are
 // rescanned by releaseDelayed, unblock, checkBarrier, endReservation and onApplied.
 func (l *leaseManager) deliverable(q *queueState, s *eventspb.Stored, now time.Time) bool {
-	if q.leases[s.GetSeq()] != nil || s.GetDueMs() > now.UnixMilli() || q.withhold(s) {
-		return false
-	}
-	if l.quarantined(q, s) {
-		q.skipped = true
+	if !l.mayLease(q, s, now) {
 		return false
 	}
 	if slices.ContainsFunc(q.ready, func(r *readyMessage) bool { return r.GetSeq() == s.GetSeq() }) {
@@ -236,4 +235,22 @@ func (l *leaseManager) deliverable(q *queueState, s *eventspb.Stored, now time.T
 	head, ok, err := l.store.Head(q.name, key)
 	l.report(err)
 	return ok && head == s.GetSeq()
+}
+
+// mayLease is the part of deliverable that also applies to a message which follows another with its key into a batch.
+func (l *leaseManager) mayLease(q *queueState, s *eventspb.Stored, now time.Time) bool {
+	taken := q.leases[s.GetSeq()] != nil || s.GetMark() != nil
+	if taken || s.GetDueMs() > now.UnixMilli() || q.withhold(s) {
+		return false
+	}
+	if l.quarantined(q, s) {
+		q.skipped = true
+		return false
+	}
+	if s.GetReplaceKey() == "" {
+		return true
+	}
+	sharing, err := l.store.WithReplaceKey(q.name, s.GetReplaceKey()) // it waits for the one that it has superseded
+	l.report(err)
+	return len(sharing) > 0 && sharing[0] == s.GetSeq()
 }

@@ -168,7 +168,7 @@ func (l *leaseManager) candidates(q *queueState, p events.Placement, now time.Ti
 	nodes := l.scratch[:0]
 	for node, seen := range l.seen {
 		a := l.askers[node]
-		c := candidate{node: node, held: q.held[node], demand: a.demand(q), warm: true}
+		c := candidate{node: node, held: q.held[node], demand: a.demand(q, uint64(p.Version.Number)), warm: true}
 		if a == nil && c.held == 0 && now.Sub(seen) > presentFor {
 			continue
 		}
@@ -254,7 +254,7 @@ func (l *leaseManager) answerOffers(a *leaseRequest, now time.Time) {
 		}
 		idle := func(c candidate) bool { return c.node != a.node && c.demand == atOnce && !c.ejected }
 		if slices.ContainsFunc(l.candidates(held.queue, held.placement, now), idle) {
-			a.got = append(a.got, &eventspb.Batch{Queue: held.queue.name, Wanted: true})
+			a.got = append(a.got, &eventspb.Batch{Queue: held.queue.name, Version: held.version, Wanted: true})
 		}
 	}
 }
@@ -265,7 +265,7 @@ func (l *leaseManager) vacate(node string, leases []*eventspb.Lease) {
 		if c := l.find(pb); c != nil && c.node == node && !c.vacated && sameGrant(c.pb(), pb) {
 			c.freeCall()
 			c.vacated = true
-			c.queue.countHeld(node, -1)
+			c.countHeld(-1)
 			l.activate(c.queue)
 		}
 	}

@@ -16,11 +16,19 @@ type queueState struct {
 	policy events.Policy
 	// inherited is the last sequence number from before this term. See takeover.
 	inherited uint64
+	// inheritedKeys holds the ordering keys and replace keys of the quarantined messages that have been removed.
+	inheritedKeys map[string]bool
 	waitingRoom
 	lanes  map[state.VersionKey]*lane
 	leases map[uint64]*messageLease
-	// held counts the leases of each node, except the vacated ones.
-	held map[string]int
+	// held counts the leases of each node, except the vacated ones. heldByVersion divides them further.
+	held          map[string]int
+	heldByVersion map[holder]int
+	// lastVersion is that of the latest lease, and searchedAt is when the leader last looked for another. See anyDemand.
+	lastVersion uint64
+	searchedAt  time.Time
+	// awaited holds the messages that go first. See waiters.go.
+	awaited []awaitedMessage
 	// released holds the messages that came back in this term and have no new lease. A renewal that
 	// crossed the release must not adopt one, or it would expire and lose an attempt.
 	released map[uint64]bool
@@ -34,9 +42,8 @@ type queueState struct {
 	skipped bool
 	// paused counts the purges in progress, which suspend delivery.
 	paused int
-	// reserved holds the messages that must not be leased now, and replaceable the leased ones by their replace keys. See remove.go.
-	reserved    map[reservationKey]*reservation
-	replaceable map[string][]uint64
+	// reserved holds the messages that must not be leased now. See remove.go.
+	reserved map[reservationKey]*reservation
 	// groups holds the groups that have calls, wait for a limit or have used their rate. limitedLines counts
 	// their waiting lines, and groupHold is the limit that has last held one back.
 	groups       map[uint64]*groupState
@@ -63,6 +70,12 @@ type queueState struct {
 	ranked bool
 }
 
+// holder is a node, with the number of a version whose messages it holds.
+type holder struct {
+	node    string
+	version uint64
+}
+
 // queue returns a queue's state, creating it if necessary.
 func (l *leaseManager) queue(name string) *queueState {
 	q := l.queues[name]
@@ -70,8 +83,8 @@ func (l *leaseManager) queue(name string) *queueState {
 		q = &queueState{
 			name: name, policy: l.policy(name), lanes: map[state.VersionKey]*lane{},
 			leases: map[uint64]*messageLease{}, held: map[string]int{}, released: map[uint64]bool{}, busyKeys: map[string]int{},
-			reserved: map[reservationKey]*reservation{}, replaceable: map[string][]uint64{}, groups: map[uint64]*groupState{},
-			neighbors: &l.neighbors,
+			reserved: map[reservationKey]*reservation{}, groups: map[uint64]*groupState{},
+			heldByVersion: map[holder]int{}, inheritedKeys: map[string]bool{}, neighbors: &l.neighbors,
 		}
 		l.queues[name] = q
 		q.barrier = l.firstBarrier(name)

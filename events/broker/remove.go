@@ -67,7 +67,7 @@ func (r *removal) reserve(q *queueState, key reservationKey) {
 	r.keys[q] = append(r.keys[q], key)
 }
 
-// purge returns a purge that keeps the leased messages.
+// purge returns a purge that keeps the leased messages, or marks them if it cancels.
 func (r *removal) purge(p *eventspb.Purge) *eventspb.Purge {
 	if p.GetDead() {
 		return p
@@ -79,11 +79,18 @@ func (r *removal) purge(p *eventspb.Purge) *eventspb.Purge {
 		return &eventspb.Purge{Queue: q.name, Except: slices.Collect(maps.Keys(q.leases))}
 	}
 	// An empty list means all, so start with sequence number 0, which never exists.
-	own := &eventspb.Purge{Queue: q.name, Seqs: []uint64{0}, Result: p.GetResult()}
+	own := &eventspb.Purge{Queue: q.name, Seqs: []uint64{0}, Result: p.GetResult(), Cancel: p.GetCancel()}
 	for _, seq := range p.GetSeqs() {
-		if seq != 0 && q.leases[seq] == nil {
-			own.Seqs = append(own.Seqs, seq)
-			r.reserve(q, reservationKey{seq: seq})
+		leased := q.leases[seq] != nil
+		if seq == 0 || leased && !p.GetCancel() {
+			continue
+		}
+		own.Seqs = append(own.Seqs, seq)
+		r.reserve(q, reservationKey{seq: seq}) // a lease may end before the transaction is applied
+		if leased {
+			own.Except = append(own.Except, seq)
+		} else {
+			r.keepQuarantine(q, seq, "")
 		}
 	}
 	return own
@@ -96,14 +103,24 @@ func (r *removal) replace(a *eventspb.Append) *eventspb.Append {
 	}
 	q := r.queue(a.GetQueue())
 	own := proto.CloneOf(a)
-	own.Replace = &eventspb.Replace{Result: a.GetReplace().GetResult()}
+	own.Replace = &eventspb.Replace{Result: a.GetReplace().GetResult(), Supersede: a.GetReplace().GetSupersede()}
 	r.reserve(q, reservationKey{replaceKey: a.GetDedup()})
-	own.Replace.Except = slices.Clone(q.replaceable[a.GetDedup()])
 	original, err := r.store.Original(q.name, a.GetDedup())
 	r.report(err)
-	if original != 0 && q.leases[original] == nil {
-		own.Replace.Original = original
+	if original != 0 {
 		r.reserve(q, reservationKey{seq: original})
+	}
+	if q.leases[original] == nil {
+		own.Replace.Original = original
+	}
+	sharing, err := r.store.WithReplaceKey(q.name, a.GetDedup())
+	r.report(err)
+	for _, seq := range append(sharing, original) {
+		if q.leases[seq] == nil {
+			r.keepQuarantine(q, seq, a.GetDedup())
+		} else {
+			own.Replace.Except = append(own.Replace.Except, seq)
+		}
 	}
 	return own
 }
@@ -117,20 +134,6 @@ func (r *removal) end() {
 		for _, key := range keys {
 			r.endReservation(q, key)
 		}
-	}
-}
-
-// trackReplaceable adds a lease to those that an append with its replace key must keep, or removes it.
-func (q *queueState) trackReplaceable(c *messageLease, leased bool) {
-	key := c.replaceKey
-	switch {
-	case key == "":
-	case leased:
-		q.replaceable[key] = append(q.replaceable[key], c.seq)
-	case len(q.replaceable[key]) == 1:
-		delete(q.replaceable, key)
-	default:
-		q.replaceable[key] = slices.DeleteFunc(q.replaceable[key], func(seq uint64) bool { return seq == c.seq })
 	}
 }
 

@@ -55,7 +55,7 @@ func (s *server) Renew(ctx context.Context, req *eventspb.RenewRequest) (*events
 				return nil, err
 			}
 		}
-		if anyExclusive(req.GetLeases()) { // a deposed leader must not extend them
+		if len(req.GetLeases()) > 0 { // a deposed leader must not extend them
 			if err := l.proposer.readBarrier(ctx); err != nil {
 				return nil, err
 			}

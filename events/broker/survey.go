@@ -145,12 +145,7 @@ func (l *leader) listGroups(ctx context.Context, req *eventspb.ListGroupsRequest
 	}
 	err = l.leases.do(ctx, func() {
 		for _, g := range res.GetGroups() {
-			info := g.GetInfo()
-			for _, queue := range info.GetQueues() {
-				info.Running += uint64(len(l.leases.leased(queue, g.GetId())))
-			}
-			info.Running = min(info.GetRunning(), info.GetWaiting())
-			info.Waiting -= info.GetRunning()
+			l.leases.addRunning(g.GetId(), g.GetInfo())
 		}
 	})
 	if err != nil {

@@ -77,6 +77,7 @@ func (l *leaseManager) finishRecovery() {
 	}
 	l.recovered = true
 	l.settleJournaled()
+	l.endUnheld()
 	for _, q := range l.queues {
 		l.restart(q)
 	}

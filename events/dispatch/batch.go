@@ -106,9 +106,8 @@ func (b *batch) run(ctx context.Context) {
 	}
 	b.endFetch()
 	b.deliverInTurn(ctx, b.calls(indexes), maxTurn)
-	for _, i := range indexes { // a lost lease overrides any outcome, and a cancellation any but success
-		o, revoked := revokedOutcome(b.tasks[i].Revoked)
-		if revoked && (o.kind == leaseLost || b.outcomes[i].kind != succeeded) {
+	for _, i := range indexes { // a lost lease or a cancellation overrides any outcome
+		if o, revoked := revokedOutcome(b.tasks[i].Revoked); revoked {
 			b.outcomes[i] = o
 		}
 	}

@@ -16,7 +16,7 @@ import (
 // These attributes carry an asynchronous call's settings. They are hidden from
 // functions, and external callers cannot set them.
 const (
-	attrQualifier = "covey-qualifier"
+	attrQualifier = events.AttrQualifier
 	attrKey       = "covey-key"
 	attrExecution = "covey-execution"
 	attrDelay     = "covey-delay-ms"
@@ -38,7 +38,7 @@ type Submission struct {
 	plugins.Call
 	// Dedup is an optional idempotency key, valid for events.DedupWindow.
 	Dedup string
-	// Replace makes the call take the place of the waiting one with its Dedup, which must be set.
+	// Replace makes the call take the place of the earlier one with its Dedup, which must be set.
 	Replace bool
 	// OrderKey makes the calls that share it run one at a time, in order. It also routes, unless Key is set.
 	OrderKey string
@@ -57,9 +57,12 @@ type Submission struct {
 	// From, if set, is the object whose data replaces Body, and To is the object that gets the response.
 	// The submitter must have authorized both.
 	From, To *eventspb.ObjectName
+	// Refused is set if the call has not been accepted because of a fault of its own.
+	Refused error
 	// Started is set once the call has been accepted, if it has started a durable execution instead of being queued.
 	Started *plugins.Result
-	// Duplicate is set if the call has been dropped, because an earlier one had its Dedup key.
+	// Duplicate is set if the call has not been stored, because it repeats a request or an earlier call had
+	// its Dedup key. RequestID is then that of the call which stands for it.
 	Duplicate bool
 }
 

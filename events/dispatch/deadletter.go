@@ -54,8 +54,22 @@ func (b *batch) moveDeadLetter(ctx context.Context, c *settlement, t *eventspb.D
 	}
 	// The trigger moves the event, so the function needs no permission to send there.
 	c.moved = b.appendTo(ctx, &Rule{App: b.rule.App, Receiver: b.rule.recipient()}, *b.rule.DeadLetter, m)
+	b.keepGroup(c.moved, from)
 	c.appends = append(c.appends, c.moved)
 	return nil
+}
+
+// keepGroup gives a moved event its group and its priority, if its destination has those. The group has counted the event
+// as failed. It must not count it again, or a wait for the group would last until someone empties the dead-letter queue.
+func (b *batch) keepGroup(moved *eventspb.Append, from *eventspb.Message) {
+	kind, _, _, _ := events.Split(moved.GetQueue()) // a stream has no queue
+	builtIn := kind == events.KindQueue && b.d.cfg.Source(b.rule.App, *b.rule.DeadLetter).GetConnection() == ""
+	if !builtIn && kind != events.KindAsync {
+		return
+	}
+	// Concatenated protobuf messages decode as one.
+	moved.Message = append(moved.Message, events.Encode(&eventspb.Message{Group: from.GetGroup(), Priority: from.GetPriority()})...)
+	moved.Uncounted = from.GetGroup() != ""
 }
 
 // describeFailure sets the attributes that Lambda gives to a dead letter.

@@ -96,12 +96,12 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 		cancel()
 		for _, w := range works {
 			if w.Wanted {
-				d.holdings.handOver(w.Queue)
+				d.holdings.handOver(events.HoldKey(w.Queue, w.Version))
 				continue
 			}
 			n := slotsFor(w)
 			d.slots.acquire(n)
-			h := d.holdings.join(w.Queue)
+			h := d.holdings.join(events.HoldKey(w.Queue, w.Version))
 			work := d.prepare(w, h)
 			jobs.Go(func() {
 				defer h.leave()

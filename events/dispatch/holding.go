@@ -23,13 +23,14 @@ const (
 	rememberFor = time.Minute
 )
 
-// holdings has a holding for each queue that the node is working on. It is safe for concurrent use.
+// holdings has a holding for each queue and version that the node is working on, so that a version without places
+// holds up no other. It is safe for concurrent use.
 type holdings struct {
 	mu     sync.Mutex
-	queues map[string]*holding // guarded by mu
+	queues map[string]*holding // by events.HoldKey; guarded by mu
 }
 
-// holding is what the node has of one queue.
+// holding is what the node has of one queue for one version.
 type holding struct {
 	// ended wakes one refused call when another call ends.
 	ended chan struct{}
@@ -107,7 +108,7 @@ func (h *holding) expect(work *events.Work, call *plugins.Call) {
 func (d *Dispatcher) leaseRequest(free int) *eventspb.LeaseRequest {
 	req := &eventspb.LeaseRequest{
 		Max: int32(free), Batches: batchesPerLease, WaitMs: events.MaxWait.Milliseconds(),
-		DefaultHold: firstLeases, Hold: map[string]int32{}, Ahead: map[string]int32{},
+		ByVersion: true, DefaultHold: firstLeases, Hold: map[string]int32{}, Ahead: map[string]int32{},
 	}
 	hs := &d.holdings
 	hs.mu.Lock()

@@ -42,7 +42,11 @@ func (b *batch) request(indexes ...int) (*plugins.Call, error) {
 		req.Event.Exclusive = req.Event.Exclusive || d.GetLease().GetExclusive()
 		req.Depth = max(req.Depth, depthOf(d.GetMessage()))
 		req.Event.Earlier = max(req.Event.Earlier, d.GetLease().GetAttempt()-1)
+		if d.GetMessage().GetGroup() != req.Group { // the work of several groups is that of none
+			req.Group = ""
+		}
 	}
+	req.Event.Lapsed = b.tasks[indexes[0]].Lapsed // the others were leased and renewed with it
 	p, err := b.payload(deliveries)
 	if err != nil {
 		return nil, err
@@ -139,6 +143,9 @@ func (d *Dispatcher) sleep(ctx context.Context, delay time.Duration) bool {
 
 // invokeOnce makes one call and copies the parts of the response that are needed later. to is the call's output, or nil.
 func (b *batch) invokeOnce(ctx context.Context, req *plugins.Call, avoid string, to *eventspb.ObjectName) outcome {
+	if lapsed := req.Event.Lapsed; lapsed != nil && lapsed() {
+		return outcome{kind: heldBack}
+	}
 	b.d.calls.Add(1)
 	defer b.d.calls.Add(-1)
 	start := time.Now()

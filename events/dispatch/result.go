@@ -31,10 +31,11 @@ type Result struct {
 	Version  uint64 `json:"version,omitempty"`
 	Status   string `json:"status"`
 	Attempts uint32 `json:"attempts"`
-	// Group, Priority and OrderKey are those of the Submission.
-	Group    string `json:"group,omitempty"`
-	Priority string `json:"priority,omitempty"`
-	OrderKey string `json:"order_key,omitempty"`
+	// Qualifier, Group, Priority and OrderKey are those of the Submission.
+	Qualifier string `json:"qualifier,omitempty"`
+	Group     string `json:"group,omitempty"`
+	Priority  string `json:"priority,omitempty"`
+	OrderKey  string `json:"order_key,omitempty"`
 	// ReplacedBy is the ID of the call that has taken the place of a cancelled one.
 	ReplacedBy string `json:"replaced_by,omitempty"`
 	// LostNodes counts the deliveries that ended with the loss of their node. They are not among the attempts.
@@ -123,6 +124,7 @@ func (r *Result) Describe(m *eventspb.Message) {
 	r.Group = m.GetGroup()
 	r.Priority = events.PriorityName(m.GetPriority())
 	r.OrderKey = m.GetKey()
+	r.Qualifier = cmp.Or(m.GetAttributes()[attrQualifier], r.Qualifier)
 }
 
 // Succeeded reports whether a stored result has StatusSucceeded, without decoding the response. item may be empty.
@@ -169,36 +171,27 @@ func resultOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) *Result 
 	return res
 }
 
-// CancelledRetention is how long the result of a call cancelled in the queue is kept.
-const CancelledRetention = 24 * time.Hour
+// MaxRetention is the longest time for which a result is kept.
+const MaxRetention = 24 * time.Hour
 
-// Cancelled returns the write that records a call as cancelled by a node that does not hold it.
-func Cancelled(r *Rule, m *eventspb.Stored, now time.Time) (*eventspb.Put, error) {
-	d := &eventspb.Delivery{Message: m.GetMessage(), Lost: m.GetLost(), Lease: &eventspb.Lease{Attempt: m.GetAttempt() - 1}}
-	res := resultOf(r, d, &outcome{kind: cancelled, reason: "it was cancelled"}, now)
-	if m.GetState() == eventspb.State_STATE_LEASED {
-		res.Attempts++
-		res.Node = m.GetNode()
+// retention returns how long the result of a call is kept. A map collects its results by itself, and may be resumed within a day.
+func (r *Rule) retention(watched bool) time.Duration {
+	if watched || r.ResultRetention <= 0 {
+		return MaxRetention
 	}
-	value, err := json.Marshal(res)
-	if err != nil {
-		return nil, fmt.Errorf("encode result: %w", err)
-	}
-	return &eventspb.Put{
-		Keyspace: ResultKeyspace(r.App), Key: CallID(m.GetQueue(), m.GetMessage().GetId()), Value: value, TtlMs: CancelledRetention.Milliseconds(),
-		Group: res.Group,
-	}, nil
+	return r.ResultRetention
 }
 
-// Replacement returns what makes a call's append replace the waiting calls with its key, and record them as cancelled.
-func (c *Submission) Replacement(now time.Time) (*eventspb.Replace, error) {
-	value, err := json.Marshal(&Result{
-		Function: c.Function, Status: StatusCancelled, Reason: "it was replaced by " + c.RequestID, ReplacedBy: c.RequestID, Finished: now.UTC(),
-	})
-	if err != nil {
-		return nil, fmt.Errorf("encode result: %w", err)
+// Cancelled returns the Purge.result for the calls in a queue that name a qualifier. replacedBy is empty unless a call takes their place.
+func (r *Rule) Cancelled(queue, qualifier, replacedBy string, now time.Time) *eventspb.Put {
+	result := Result{
+		Function: r.Function, Job: r.Job, Qualifier: qualifier, Status: StatusCancelled, Reason: "it was cancelled", ReplacedBy: replacedBy, Finished: now.UTC(),
 	}
-	return &eventspb.Replace{Result: &eventspb.Put{Keyspace: ResultKeyspace(c.App), Value: value, TtlMs: CancelledRetention.Milliseconds()}}, nil
+	if replacedBy != "" {
+		result.Reason = "it was replaced by " + replacedBy
+	}
+	value, _ := json.Marshal(&result) // it has only strings and the present time
+	return &eventspb.Put{Keyspace: ResultKeyspace(r.App), Key: CallID(queue, ""), Value: value, TtlMs: r.retention(false).Milliseconds()}
 }
 
 // recordOf returns the destination record for a finished message, in AWS Lambda's

@@ -7,13 +7,12 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/events"
-	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/plugins"
 )
 
-// A revoked job runs on for up to confirmTimeout while its node finds out why. A job's lease
+// A job that has lost its lease runs on for up to confirmTimeout while its node finds out why. A job's lease
 // outlasts its revocation by more than this plus events.StopTime.
-const confirmTimeout, confirmInterval = 1500 * time.Millisecond, 50 * time.Millisecond
+const confirmTimeout = 1500 * time.Millisecond
 
 // CallID returns the ID under which a queued message has a status and a result. One event can
 // start a job through several triggers, so their IDs end in "@" and the name of the queue.
@@ -39,22 +38,18 @@ func (d *Dispatcher) Jobs() (jobs []string) {
 	return jobs
 }
 
-// stopCause returns plugins.ErrCanceled if a revoked task is a job that will never run again, and so may
-// take its time to stop. Only its stored result proves that: the leader's notice is not durable, and
-// a cancellation that overtakes the notice looks like a lost lease.
+// stopCause returns plugins.ErrCanceled if a revoked task is a job that will never run again, and so may take its time to stop.
 func (b *batch) stopCause(ctx context.Context, t *events.Task) error {
 	if !t.GetLease().GetJob() || !b.rule.Job || len(b.tasks) > 1 {
 		return context.Canceled
 	}
 	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
-	noticed := errors.Is(context.Cause(t.Revoked), events.ErrCancelled) // the result follows shortly
-	for !b.recordedAsCancelled(ctx, t) {
-		if !noticed || !backoff.Sleep(ctx, confirmInterval) {
-			return context.Canceled
-		}
+	// While a cluster has nodes of 0.3, a cancellation ends the job's lease instead.
+	if errors.Is(context.Cause(t.Revoked), events.ErrCancelled) || b.recordedAsCancelled(ctx, t) {
+		return plugins.ErrCanceled
 	}
-	return plugins.ErrCanceled
+	return context.Canceled
 }
 
 // recordedAsCancelled ignores the result of an earlier call with the same ID.

@@ -39,9 +39,8 @@ func TestOnlyAJobThatCannotRunAgainMayStopSlowly(t *testing.T) {
 		accepted            int64
 		unreachable, slowly bool
 	}{
-		{name: "the notice comes first", cause: events.ErrCancelled, stored: time.Second, after: time.Second, slowly: true},
-		{name: "the result comes first", cause: events.ErrLeaseLost, slowly: true},
-		{name: "only the notice comes", cause: events.ErrCancelled, stored: time.Hour, after: confirmTimeout},
+		{name: "it is cancelled", cause: events.ErrCancelled, stored: time.Hour, slowly: true},
+		{name: "an older node has ended its lease", cause: events.ErrLeaseLost, slowly: true},
 		{name: "a lost lease", cause: events.ErrLeaseLost, stored: time.Hour},
 		{name: "a reused ID", cause: events.ErrLeaseLost, accepted: 1},
 		{name: "cut off", cause: events.ErrLeaseLost, unreachable: true, after: confirmTimeout},
@@ -49,9 +48,8 @@ func TestOnlyAJobThatCannotRunAgainMayStopSlowly(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			testenv.FakeTime(t, func(t *testing.T) {
 				began, rule := time.Now(), &Rule{App: "default", Job: true}
-				put, err := Cancelled(rule, &eventspb.Stored{Queue: queueQ, Message: &eventspb.Message{Id: "a"}}, began)
-				if err != nil {
-					t.Fatal(err)
+				put := &eventspb.Put{
+					Keyspace: ResultKeyspace("default"), Key: CallID(queueQ, "a"), Value: []byte(`{"status":"cancelled","accepted":"1970-01-01T00:00:00Z"}`),
 				}
 				revoked, revoke := context.WithCancelCause(t.Context())
 				job := &eventspb.Delivery{Message: &eventspb.Message{Id: "a", TimeUnixMs: c.accepted}, Lease: &eventspb.Lease{Exclusive: true, Job: true}}

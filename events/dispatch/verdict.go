@@ -67,7 +67,7 @@ func (b *batch) settlements(ctx context.Context) []settlement {
 		if final(c.settle) && (c.moved != nil || b.runsOnce(t.GetMessage())) {
 			c.settle.Verdict = eventspb.Verdict_VERDICT_DONE // the event is elsewhere, or its result records the failure
 		}
-		if c.settle.GetVerdict() == eventspb.Verdict_VERDICT_DONE && t.GetMessage().GetGroup() != "" {
+		if c.settle.GetVerdict() == eventspb.Verdict_VERDICT_DONE {
 			c.settle.Ending = o.ending()
 		}
 		if b.rule.Function != "" {
@@ -94,7 +94,7 @@ func (o *outcome) storedReason() string {
 	return strings.ToValidUTF8(o.reason[:min(len(o.reason), maxReason)], "\uFFFD")
 }
 
-// ending returns how a message that is done counts in its group.
+// ending returns how a message that is done has ended.
 func (o *outcome) ending() eventspb.Ending {
 	switch {
 	case o.kind == cancelled:
@@ -285,7 +285,8 @@ func (b *batch) result(ctx context.Context, t *eventspb.Delivery, o *outcome, no
 	res := resultOf(b.rule, t, o, now)
 	res.Final = res.Status == StatusFailed && (o.kind == permanent || o.kind == refused || b.retryOf(t.GetMessage()).Attempts == 1)
 	put := &eventspb.Put{
-		Keyspace: ResultKeyspace(b.rule.App), Key: CallID(b.queue, t.GetMessage().GetId()), TtlMs: b.rule.ResultRetention.Milliseconds(), Group: res.Group,
+		Keyspace: ResultKeyspace(b.rule.App), Key: CallID(b.queue, t.GetMessage().GetId()), TtlMs: b.rule.retention(Watched(t.GetMessage())).Milliseconds(),
+		Group: res.Group,
 	}
 	if o.response != nil && o.response.stored != nil {
 		o.response.stored.describe(res, put, t.GetMessage().GetOutput())

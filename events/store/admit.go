@@ -75,6 +75,9 @@ func (r rules) validate(txn *eventspb.Txn, envelopes []*storepb.Envelope) error 
 		if err := r.validateResult(p.GetResult()); err != nil {
 			return fmt.Errorf("purge %d: %w", i, err)
 		}
+		if p.GetCancel() && (p.GetDead() || len(p.GetSeqs()) == 0) {
+			return fmt.Errorf("purge %d: only live messages that it lists can be cancelled", i)
+		}
 	}
 	for i, d := range txn.GetRedrives() {
 		if span := d.GetSpan(); span != nil && (span.GetLimit() == 0 || span.GetLimit() > maxBulk) {

@@ -2,9 +2,11 @@ package store
 
 import (
 	"iter"
+	"maps"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
@@ -67,9 +69,11 @@ func (v *view) browsed(req *eventspb.BrowseRequest, max int, leased []uint64) it
 	return v.messagesAfter(queue, list, req.GetAfter())
 }
 
-// brief removes a message's payload and attributes.
+// brief implements BrowseRequest.brief.
 func brief(s *eventspb.Stored) *eventspb.Stored {
 	m := s.GetMessage()
 	s.Message = &eventspb.Message{Id: m.GetId(), Key: m.GetKey(), Group: m.GetGroup(), Priority: m.GetPriority(), TimeUnixMs: m.GetTimeUnixMs()}
+	maps.DeleteFunc(m.GetAttributes(), func(name, _ string) bool { return name != events.AttrQualifier && name != events.AttrParent })
+	s.Message.Attributes = m.GetAttributes()
 	return s
 }

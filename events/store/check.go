@@ -44,6 +44,13 @@ func (w *writeTxn) check(txn *eventspb.Txn) *eventspb.Refusal {
 				Message: fmt.Sprintf("the lease on message %d of %s, attempt %d, is no longer valid", c.GetSeq(), events.Plain(c.GetQueue()), c.GetAttempt()),
 			}
 		}
+		// A bare settlement just ends the message as cancelled, but a result or a destination record would contradict that.
+		if len(txn.GetPuts())+len(txn.GetAppends()) > 0 && overrules(h.GetMark(), s) && claimsOtherEnding(s) {
+			return &eventspb.Refusal{
+				Code:    eventspb.RefusalCode_REFUSAL_CODE_LEASE,
+				Message: fmt.Sprintf("message %d of %s has been cancelled or replaced", c.GetSeq(), events.Plain(c.GetQueue())),
+			}
+		}
 		w.settling = append(w.settling, leasedMessage{c, h, msg})
 	}
 	return nil

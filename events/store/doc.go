@@ -28,5 +28,5 @@
 // file. Once the store has found damage, all further calls fail.
 //
 // Leases are kept in the leader's memory, not here. The store accepts a settlement as
-// long as the message is live and its attempt number matches the lease.
+// long as the message is live and its attempt number matches the lease. end.go has all the ways in which a message ends.
 package store

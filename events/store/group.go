@@ -77,12 +77,15 @@ func shareOf(g *storepb.Group, list uint64) *storepb.Share {
 	return nil
 }
 
-// addToGroup counts a message that enters a list. id may be 0.
-func (w *writeTxn) addToGroup(id, list uint64) {
-	if id == 0 {
+// counted returns how many of a share's messages its group's counts include.
+func counted(s *storepb.Share) uint64 { return s.GetCount() - s.GetUncounted() }
+
+// addToGroup counts a message that enters a list, if it has a group.
+func (w *writeTxn) addToGroup(h *storepb.Header, list uint64) {
+	if h.GetGroup() == 0 {
 		return
 	}
-	g := w.group(id)
+	g := w.group(h.GetGroup())
 	share := shareOf(g, list)
 	if share == nil {
 		owner := &storepb.Owner{}
@@ -91,34 +94,40 @@ func (w *writeTxn) addToGroup(id, list uint64) {
 		g.Shares = append(g.Shares, share)
 	}
 	share.Count++
+	if h.GetUncounted() {
+		share.Uncounted++
+	}
 }
 
 // removeFromGroup undoes addToGroup.
-func (w *writeTxn) removeFromGroup(id, list uint64) {
-	if id == 0 {
+func (w *writeTxn) removeFromGroup(h *storepb.Header, list uint64) {
+	if h.GetGroup() == 0 {
 		return
 	}
-	g := w.group(id)
+	g := w.group(h.GetGroup())
 	share := shareOf(g, list)
 	share.Count--
-	if !share.GetDead() {
-		g.DeadlineMs = w.after(w.bounds.groupMs)
+	if h.GetUncounted() {
+		share.Uncounted--
 	}
-	if share.GetCount() > 0 {
+	if share.GetCount() == 0 {
+		g.Shares = slices.DeleteFunc(g.Shares, func(s *storepb.Share) bool { return s == share })
+	}
+	if share.GetDead() {
 		return
 	}
-	g.Shares = slices.DeleteFunc(g.Shares, func(s *storepb.Share) bool { return s == share })
-	if !share.GetDead() {
-		w.out.Drained = append(w.out.Drained, id)
+	g.DeadlineMs = w.after(w.bounds.groupMs)
+	if counted(share) == 0 {
+		w.out.Drained = append(w.out.Drained, h.GetGroup())
 	}
 }
 
-// countEnding counts a message that has left for good. id may be 0.
-func (w *writeTxn) countEnding(id uint64, ending eventspb.Ending) {
-	if id == 0 {
+// countEnding counts a message that has left for good, if its group counts it.
+func (w *writeTxn) countEnding(h *storepb.Header, ending eventspb.Ending) {
+	if h.GetGroup() == 0 || h.GetUncounted() {
 		return
 	}
-	switch g := w.group(id); ending {
+	switch g := w.group(h.GetGroup()); ending {
 	case eventspb.Ending_ENDING_FAILED:
 		g.Failed++
 	case eventspb.Ending_ENDING_CANCELLED:
@@ -128,16 +137,14 @@ func (w *writeTxn) countEnding(id uint64, ending eventspb.Ending) {
 	}
 }
 
-// discardMessage removes a message that no consumer has settled. A dead letter stays failed in its group, and any other is cancelled.
+// discardMessage removes a dead letter, which stays failed in its group, or a message of a discarded list, which is cancelled.
 func (w *writeTxn) discardMessage(list *storepb.MessageList, seq uint64, h *storepb.Header) {
 	ending := eventspb.Ending_ENDING_CANCELLED
 	if id := h.GetGroup(); id != 0 && shareOf(w.group(id), list.GetId()).GetDead() {
 		ending = eventspb.Ending_ENDING_FAILED
 	}
-	w.removeMessage(list, seq, h)
-	w.releasePayload(h)
+	w.dropMessage(list, seq, h, ending)
 	w.touched = append(w.touched, touch{ids, []byte(h.GetId())})
-	w.countEnding(h.GetGroup(), ending)
 }
 
 // reviewGroupAt schedules reviewGroup. A group always has one such entry, which its messages need not move.
@@ -212,11 +219,11 @@ func (v *view) groupInfo(id uint64) *eventspb.GroupInfo {
 		exists := v.read(owners, number(nil, share.GetList()), owner)
 		switch {
 		case share.GetDead():
-			info.Failed += share.GetCount()
+			info.Failed += counted(share)
 		case exists:
-			info.Waiting += share.GetCount()
+			info.Waiting += counted(share)
 		default: // the list was purged or dropped, and its sweep will count the same
-			info.Cancelled += share.GetCount()
+			info.Cancelled += counted(share)
 		}
 		if exists {
 			info.Queues = append(info.Queues, owner.GetQueue())
@@ -225,6 +232,12 @@ func (v *view) groupInfo(id uint64) *eventspb.GroupInfo {
 	slices.Sort(info.Queues)
 	info.Queues = slices.Compact(info.Queues)
 	return info
+}
+
+// Unfinished returns the number of live messages that the group with an ID counts.
+func (st *Store) Unfinished(id uint64) (n uint64, err error) {
+	err = st.read(func(v *view) { n = v.groupInfo(id).GetWaiting() })
+	return n, err
 }
 
 // Groups is [Store.Group] for a page of an app's groups.

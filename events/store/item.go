@@ -41,6 +41,7 @@ func (w *writeTxn) putItem(p *eventspb.Put, removed *eventspb.Removed) {
 	size := uint64(len(p.GetKey())+len(p.GetValue())) + p.GetBlobBytes()
 	group := w.openGroup(p.GetKeyspace(), p.GetGroup())
 	w.listItem(group, keyspace.GetId(), p.GetKey())
+	w.noteFailure(p, keyspace.GetId(), group)
 	w.write(items, key, &storepb.Item{
 		Item: item, Blobs: p.GetBlobs(), Bytes: size, Timer: p.GetTimer(), Owns: p.GetOwns(), Auxiliary: p.GetAuxiliary(),
 		Transient: p.GetTransient(), Group: group,
@@ -91,6 +92,9 @@ func (w *writeTxn) dropKeyspace(name string) {
 func (w *writeTxn) clearItem(keyspace *storepb.Keyspace, old *storepb.Item) {
 	key := scopedKey(keyspace.GetId(), old.GetItem().GetKey())
 	w.remove(items, key)
+	if hasFailed(old.GetItem().GetValue()) {
+		w.failures = append(w.failures, failure{keyspace: keyspace.GetId(), key: old.GetItem().GetKey(), gone: true})
+	}
 	w.unlistItem(old.GetGroup(), keyspace.GetId(), old.GetItem().GetKey())
 	if ms := old.GetItem().GetDeadlineMs(); ms > 0 {
 		w.remove(expiry, expiryKey(ms, expiresItem, key))
@@ -195,7 +199,12 @@ func (st *Store) Range(req *eventspb.RangeRequest) (*eventspb.RangeResponse, err
 			res.WitnessRevision = v.item(keyspace.GetId(), key).GetItem().GetRevision()
 		}
 		each := v.eachItem
-		if req.GetGroup() != "" {
+		switch {
+		case req.GetFailed():
+			each = func(id uint64, req *eventspb.RangeRequest, f func(*eventspb.Item) bool) {
+				st.failures.each(v, id, req, f)
+			}
+		case req.GetGroup() != "":
 			each = v.eachItemOfGroup
 		}
 		each(keyspace.GetId(), req, func(item *eventspb.Item) bool {

@@ -29,7 +29,7 @@ const (
 	groups                    // group → Group
 	groupNames                // scope, name → group
 	groupItems                // group, key in items → empty
-	replaceable               // list, dedup key, seq → empty, for messages appended with Replace
+	replaceable               // list, dedup key, seq → empty, for messages appended with Replace or superseded, and with the empty key for those with a Mark
 	bucketCount
 )
 

@@ -40,7 +40,7 @@ func (w *writeTxn) addToLine(s *storepb.MessageList, seq uint64, h *storepb.Head
 	if s.GetMarked() > 0 {
 		w.put(lines, number(linePrefix(s.GetId(), line), seq), emptyValue)
 	}
-	w.addToGroup(line.Group, s.GetId())
+	w.addToGroup(h, s.GetId())
 }
 
 // removeFromLine undoes addToLine.
@@ -50,7 +50,7 @@ func (w *writeTxn) removeFromLine(s *storepb.MessageList, seq uint64, h *storepb
 		s.Marked--
 	}
 	w.remove(lines, number(linePrefix(s.GetId(), line), seq))
-	w.removeFromGroup(line.Group, s.GetId())
+	w.removeFromGroup(h, s.GetId())
 }
 
 // arrival identifies an element of Outcome.arrivals.

@@ -69,6 +69,9 @@ func (w *writeTxn) addMessage(s *storepb.MessageList, seq uint64, h *storepb.Hea
 	if h.GetReplaceKey() != "" {
 		w.put(replaceable, orderKey(s.GetId(), h.GetReplaceKey(), seq), emptyValue)
 	}
+	if h.GetMark() != nil {
+		w.put(replaceable, orderKey(s.GetId(), markedKey, seq), emptyValue)
+	}
 	w.addToLine(s, seq, h)
 	w.addDue(s, seq, h.GetDueMs())
 	s.Count++
@@ -87,6 +90,9 @@ func (w *writeTxn) removeMessage(s *storepb.MessageList, seq uint64, h *storepb.
 	}
 	if h.GetReplaceKey() != "" {
 		w.remove(replaceable, orderKey(s.GetId(), h.GetReplaceKey(), seq))
+	}
+	if h.GetMark() != nil {
+		w.remove(replaceable, orderKey(s.GetId(), markedKey, seq))
 	}
 	w.removeFromLine(s, seq, h)
 	w.removeDue(s, seq, h.GetDueMs())

@@ -19,17 +19,18 @@ const maxBulk = 10_000
 func (w *writeTxn) enqueue(a *eventspb.Append, l *storepb.Envelope) *eventspb.Receipt {
 	q := w.queue(a.GetQueue())
 	repeat := repeatKey(a, l.GetId())
-	if r := w.findDuplicate(q.GetId(), repeat); r != nil {
-		return r
+	original, freed := w.findOriginal(q.GetId(), repeat, l.GetId())
+	if original != nil {
+		return original
 	}
 	h := &storepb.Header{
 		Id: l.GetId(), Key: l.GetKey(), AcceptedUnixMs: w.wallMs, AcceptedMs: w.state.GetClockMs(), Blob: l.GetBlob(),
 		Barrier: l.GetBarrier(), Attempt: 1, DueMs: w.after(a.GetDelayMs()), Transient: a.GetTransient(),
-		Group: w.openGroup(a.GetQueue(), l.GetGroup()), Priority: l.GetPriority(),
+		Group: w.openGroup(a.GetQueue(), l.GetGroup()), Priority: l.GetPriority(), Uncounted: a.GetUncounted(),
 	}
 	if a.GetReplace() != nil {
 		h.ReplaceKey = a.GetDedup()
-		w.replace(a, q.GetWaiting())
+		w.replace(a, l.GetId(), q)
 	}
 	h.Bytes = uint64(max(l.GetBlobBytes(), 0))
 	for _, piece := range l.GetPieces() {
@@ -53,6 +54,10 @@ func (w *writeTxn) enqueue(a *eventspb.Append, l *storepb.Envelope) *eventspb.Re
 	if a.GetReplace() != nil {
 		w.takeOverKey(q.GetId(), a.GetDedup(), receipt)
 	}
+	if freed {
+		w.overwriteDedup(q.GetId(), repeat, receipt)
+		return receipt
+	}
 	return w.remember(q.GetId(), repeat, receipt)
 }
 
@@ -62,6 +67,11 @@ func (w *writeTxn) settle(s *eventspb.Settle, c leasedMessage) {
 	seq := s.GetLease().GetSeq()
 	h := c.header
 	msg := c.msg
+	m := liveMessage{s.GetLease().GetQueue(), q.GetWaiting(), seq, h, msg}
+	if overrules(h.GetMark(), s) {
+		w.endMarked(m, s)
+		return
+	}
 	firstDelivery := h.GetAttempt() == 1 && h.GetReason() == ""
 	if firstDelivery && !strings.HasPrefix(s.GetLease().GetQueue(), string(events.KindAsync)+"/") {
 		h.AcceptedMs = w.state.GetClockMs() // an event's age counts from its first delivery
@@ -70,11 +80,10 @@ func (w *writeTxn) settle(s *eventspb.Settle, c leasedMessage) {
 	}
 	switch s.GetVerdict() {
 	case eventspb.Verdict_VERDICT_DONE:
-		w.removeMessage(q.GetWaiting(), seq, h)
-		w.releasePayload(h)
-		w.countEnding(h.GetGroup(), s.GetEnding())
+		w.end(m, s.GetEnding(), nil) // the transaction has the result
 	case eventspb.Verdict_VERDICT_DEAD:
 		w.removeMessage(q.GetWaiting(), seq, h)
+		w.releaseReplaceKey(m)
 		h.DueMs = 0
 		h.Reason = s.GetReason()
 		h.FailedOn = cmp.Or(s.GetFailedOn(), h.GetFailedOn())
@@ -111,6 +120,10 @@ func (w *writeTxn) purge(p *eventspb.Purge, out *eventspb.Outcome) {
 	if w.findQueue(p.GetQueue()) == nil {
 		return
 	}
+	if p.GetCancel() {
+		out.Moved += uint64(w.cancelCalls(p))
+		return
+	}
 	q := w.queue(p.GetQueue())
 	list := q.GetWaiting()
 	if p.GetDead() {
@@ -121,7 +134,7 @@ func (w *writeTxn) purge(p *eventspb.Purge, out *eventspb.Outcome) {
 		if p.GetDead() {
 			w.discardDead(list, p.GetSeqs())
 		} else {
-			w.cancel(p.GetQueue(), list, p.GetSeqs(), p.GetResult())
+			w.cancel(p.GetQueue(), p.GetSeqs(), p.GetResult())
 		}
 		out.Moved += before - list.GetCount()
 		return

@@ -38,6 +38,8 @@ type version struct {
 // publish shows the pending state to reads. It must precede the commit of that state.
 func (st *Store) publish() {
 	next := version{file: st.file, changes: st.pending.changes.Clone(), clockMs: st.pending.state.GetClockMs()}
+	st.failures.apply(st.pending.failures)
+	st.pending.failures = nil
 	st.due.mu.Lock()
 	st.setVisible(next)
 	st.due.applyLocked(st.pending.dueChanges)

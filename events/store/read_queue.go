@@ -70,8 +70,11 @@ func (v *view) stored(queue string, seq uint64, value []byte) *eventspb.Stored {
 	if err := proto.Unmarshal(data, msg); err != nil {
 		v.corrupt(messages, err)
 	}
+	if h.GetMark() != nil {
+		h.Mark.Result = nil
+	}
 	return &eventspb.Stored{
-		Queue: queue, Seq: seq, Attempt: h.GetAttempt(), Message: msg, Position: h.GetPosition(),
+		Mark: h.GetMark(), Uncounted: h.GetUncounted(), Queue: queue, Seq: seq, Attempt: h.GetAttempt(), Message: msg, Position: h.GetPosition(),
 		AcceptedMs: h.GetAcceptedMs(), DueMs: h.GetDueMs(), Reason: h.GetReason(), Lost: h.GetLost(), Crashes: h.GetCrashes(), FailedOn: h.GetFailedOn(),
 		GroupId: h.GetGroup(), Priority: h.GetPriority(), ReplaceKey: h.GetReplaceKey(), WaitedMs: h.GetWaitedMs(),
 	}

@@ -88,6 +88,7 @@ func (st *Store) Install(index uint64) error {
 	st.applied.Store(index)
 	defer st.due.reset()
 	defer st.zones.reset()
+	defer func() { st.failures.reset(st.pending.state.GetLastId()) }()
 	if err := errors.Join(st.guard(st.redo), old.closeWhenUnused()); err != nil {
 		return fmt.Errorf("close previous event store: %w", err)
 	}

@@ -7,74 +7,64 @@ import (
 	"github.com/covey-dev/covey/events/store/storepb"
 )
 
-// repeatKey returns the dedup key by which the store recognizes a repeated append. One with Replace has its
-// sender's key in common with those that it replaces, so its ID counts too. No sender's key has the byte 0xff.
-func repeatKey(a *eventspb.Append, id string) string {
-	if a.GetReplace() == nil {
-		return a.GetDedup()
+// replace ends the messages whose place the append of a message with the given ID takes.
+func (w *writeTxn) replace(a *eventspb.Append, id string, q *storepb.Queue) {
+	r := a.GetReplace()
+	earlier := append([]uint64{r.GetOriginal()}, w.withReplaceKey(q.GetWaiting(), a.GetDedup())...)
+	waiting := slices.DeleteFunc(slices.Clone(earlier), func(seq uint64) bool { return slices.Contains(r.GetExcept(), seq) })
+	if !r.GetSupersede() {
+		w.out.Replaced = append(w.out.Replaced, w.cancel(a.GetQueue(), waiting, r.GetResult())...)
+		return
 	}
-	return a.GetDedup() + "\xff" + id
+	// The key may belong to a message that is newer than the leader's look at it. Only one of this transaction is surely not leased.
+	owner := w.findDuplicate(q.GetId(), a.GetDedup()).GetSeq()
+	if slices.ContainsFunc(w.out.GetReceipts(), func(r *eventspb.Receipt) bool { return r.GetSeq() == owner && !r.GetDuplicate() }) {
+		waiting = append(waiting, owner)
+	}
+	w.out.Replaced = append(w.out.Replaced, w.cancel(a.GetQueue(), waiting, r.GetResult())...)
+	for _, seq := range append(earlier, owner) {
+		w.supersede(w.live(a.GetQueue(), seq), a, id)
+	}
+	// A redrive would otherwise run the older message after the newer one.
+	w.discardDead(q.GetDead(), append(w.withReplaceKey(q.GetDead(), a.GetDedup()), owner))
 }
 
-// replace removes the waiting messages whose place an append takes.
-func (w *writeTxn) replace(a *eventspb.Append, list *storepb.MessageList) {
-	r := a.GetReplace()
-	seqs := []uint64{r.GetOriginal()}
-	prefix := text(number(nil, list.GetId()), a.GetDedup())
-	w.each(replaceable, prefix, nil, func(key, _ []byte) bool {
+// supersede marks a message, if it exists, as replaced by the one with the given ID. That one waits for it, because they share the replace key.
+func (w *writeTxn) supersede(m liveMessage, a *eventspb.Append, id string) {
+	if m.Header == nil {
+		return
+	}
+	m.ReplaceKey = a.GetDedup()
+	w.put(replaceable, orderKey(m.list.GetId(), m.GetReplaceKey(), m.seq), emptyValue)
+	if m.GetMark() != nil {
+		w.rewrite(m)
+		return
+	}
+	w.mark(m, &eventspb.Mark{ReplacedBy: id, Result: a.GetReplace().GetResult()})
+}
+
+// withReplaceKey returns the sorted sequence numbers of a list's messages with a replace key.
+func (v *view) withReplaceKey(list *storepb.MessageList, key string) (seqs []uint64) {
+	prefix := text(number(nil, list.GetId()), key)
+	v.each(replaceable, prefix, nil, func(key, _ []byte) bool {
 		seq, _ := cutNumber(key[len(prefix):])
 		seqs = append(seqs, seq)
 		return true
 	})
-	seqs = slices.DeleteFunc(seqs, func(seq uint64) bool { return slices.Contains(r.GetExcept(), seq) })
-	w.out.Replaced = append(w.out.Replaced, w.cancel(a.GetQueue(), list, seqs, r.GetResult())...)
+	return seqs
 }
 
-// takeOverKey makes a replacing message the one of which later appends without Replace are duplicates. The key keeps its deadline.
-func (w *writeTxn) takeOverKey(queue uint64, dedup string, r *eventspb.Receipt) {
-	key := scopedKey(queue, dedup)
-	if w.has(dedups, key) {
-		w.write(dedups, key, &storepb.DedupEntry{Seq: r.GetSeq(), Id: r.GetId()})
-	} else {
-		w.remember(queue, dedup, r)
-	}
-}
-
-// cancel removes live messages, writes their results if result is set, and returns those that existed.
-func (w *writeTxn) cancel(queue string, list *storepb.MessageList, seqs []uint64, result *eventspb.Put) (removed []*eventspb.Replaced) {
-	var keys []string
-	for _, seq := range seqs {
-		h, _ := w.message(list.GetId(), seq)
-		if h == nil {
-			continue
-		}
-		if result != nil {
-			w.putResult(result, w.stored(queue, seq, w.get(messages, seqKey(list.GetId(), seq))))
-		}
-		w.discardMessage(list, seq, h)
-		keys = append(keys, h.GetKey())
-		removed = append(removed, &eventspb.Replaced{Queue: queue, Seq: seq, Id: h.GetId()})
-	}
-	unblock(w.out, queue, w.heads(list, keys))
-	return removed
-}
-
-// putResult writes the Purge.result of a message.
-func (w *writeTxn) putResult(result *eventspb.Put, s *eventspb.Stored) {
-	m := s.GetMessage()
-	w.state.Revision++
-	put := &eventspb.Put{Keyspace: result.GetKeyspace(), Key: m.GetId() + result.GetKey(), Value: result.GetValue(), TtlMs: result.GetTtlMs(), Group: m.GetGroup()}
-	w.putItem(put, &eventspb.Removed{
-		TimeUnixMs: m.GetTimeUnixMs(), Key: m.GetKey(), Group: m.GetGroup(), Priority: m.GetPriority(), Attempt: s.GetAttempt(), Lost: s.GetLost(),
-	})
+// WithReplaceKey returns the sorted sequence numbers of a queue's live messages with a replace key. Only the first may be delivered.
+func (st *Store) WithReplaceKey(queue, key string) (seqs []uint64, err error) {
+	err = st.read(func(v *view) { seqs = v.withReplaceKey(v.queue(queue).GetWaiting(), key) })
+	return seqs, err
 }
 
 // Original returns the sequence number of the message that a dedup key stands for, or 0. That message may be gone.
 func (st *Store) Original(queue, dedup string) (seq uint64, err error) {
 	err = st.read(func(v *view) {
-		entry := &storepb.DedupEntry{}
-		if q := v.queue(queue); q != nil && v.read(dedups, scopedKey(q.GetId(), dedup), entry) {
-			seq = entry.GetSeq()
+		if q := v.queue(queue); q != nil {
+			seq = v.findDuplicate(q.GetId(), dedup).GetSeq()
 		}
 	})
 	return seq, err

@@ -45,8 +45,9 @@ type Store struct {
 	visibleMu sync.Mutex
 	visible   version // guarded by visibleMu
 
-	due   dueCounts
-	zones zoneMaps
+	due      dueCounts
+	zones    zoneMaps
+	failures failureIndex
 
 	mu       sync.Mutex // guards the fields below
 	halted   error
@@ -70,6 +71,7 @@ func Open(path string) (*Store, error) {
 	if err := m.guard(m.redo); err != nil {
 		return nil, errors.Join(err, m.Close())
 	}
+	m.failures.reset(m.pending.state.GetLastId())
 	return m, nil
 }
 
@@ -170,6 +172,7 @@ func (st *Store) redo() error {
 	st.used.Store(st.file.used(st.pending.tx))
 	st.pending.dueChanges = nil // these entries have been published before
 	st.pending.touched = nil
+	st.pending.failures = nil
 	st.publish()
 	return nil
 }

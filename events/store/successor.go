@@ -4,20 +4,18 @@ import (
 	"fmt"
 
 	"github.com/covey-dev/covey/events/eventspb"
-	"github.com/covey-dev/covey/events/store/storepb"
 )
 
-// parentOf returns the live message that an append names as its parent. The header is nil if there is none.
-func (w *writeTxn) parentOf(a *eventspb.Append) (key []byte, h *storepb.Header, msg []byte) {
-	list := w.findQueue(a.GetParentQueue()).GetWaiting().GetId()
-	prefix := number(text(nil, a.GetParentId()), list)
-	var seq uint64
+// parentOf returns the live message that an append names as its parent. Its Header is nil if there is none.
+func (w *writeTxn) parentOf(a *eventspb.Append) liveMessage {
+	m := liveMessage{queue: a.GetParentQueue(), list: w.findQueue(a.GetParentQueue()).GetWaiting()}
+	prefix := number(text(nil, a.GetParentId()), m.list.GetId())
 	w.each(ids, prefix, nil, func(key, _ []byte) bool {
-		seq, _ = cutNumber(key[len(prefix):])
+		m.seq, _ = cutNumber(key[len(prefix):])
 		return false
 	})
-	h, msg = w.message(list, seq)
-	return seqKey(list, seq), h, msg
+	m.Header, m.body = w.message(m.list.GetId(), m.seq)
+	return m
 }
 
 // refuseSuccessors refuses a transaction that appends a successor of a message that has one, or is gone.
@@ -26,7 +24,7 @@ func (w *writeTxn) refuseSuccessors(txn *eventspb.Txn) *eventspb.Refusal {
 		if a.GetParentId() == "" {
 			continue
 		}
-		if _, h, _ := w.parentOf(a); h == nil || h.GetHasSuccessor() {
+		if parent := w.parentOf(a); parent.Header == nil || parent.GetHasSuccessor() {
 			return &eventspb.Refusal{
 				Code: eventspb.RefusalCode_REFUSAL_CODE_CONDITION, Condition: int32(len(txn.GetConditions())),
 				Message: fmt.Sprintf("message %.200s cannot have another successor", a.GetParentId()),
@@ -36,13 +34,24 @@ func (w *writeTxn) refuseSuccessors(txn *eventspb.Txn) *eventspb.Refusal {
 	return nil
 }
 
-// markParent records that an append has added a message's successor, if it has.
+// markParent records that an append has added a message's successor, if it has. The successor of a cancelled
+// message is cancelled too, or a handler that has not heard of its cancellation yet would keep its chain going.
 func (w *writeTxn) markParent(a *eventspb.Append, r *eventspb.Receipt) {
 	if a.GetParentId() == "" || r.GetDuplicate() {
 		return
 	}
-	if key, h, msg := w.parentOf(a); h != nil { // the same transaction may have removed it
-		h.HasSuccessor = true
-		w.put(messages, key, append(w.withHeader(h, len(msg)), msg...))
+	parent := w.parentOf(a)
+	if parent.Header == nil { // the same transaction has removed it
+		return
 	}
+	if !parent.GetMark().GetCancelled() {
+		parent.HasSuccessor = true
+		w.rewrite(parent)
+		return
+	}
+	result := parent.GetMark().GetResult()
+	if result != nil && a.GetQueue() != parent.queue {
+		result.Key = "" // only the result of a trigger's job has a suffix
+	}
+	w.cancelCalls(&eventspb.Purge{Queue: a.GetQueue(), Seqs: []uint64{r.GetSeq()}, Result: result})
 }

@@ -46,7 +46,7 @@ func (w *writeTxn) expire() {
 			id, _ := cutNumber(rest[1:])
 			w.reviewGroup(id)
 		default:
-			w.remove(dedups, rest[1:])
+			w.expireDedup(rest[1:])
 		}
 		w.remove(expiry, key)
 	}

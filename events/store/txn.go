@@ -4,7 +4,6 @@ import (
 	"cmp"
 
 	"github.com/covey-dev/covey/events/eventspb"
-	"github.com/covey-dev/covey/events/store/storepb"
 )
 
 // entry applies each of an entry's transactions independently.
@@ -109,54 +108,4 @@ func (w *writeTxn) run(txn *eventspb.Txn) *eventspb.Outcome {
 		out.Fired = w.fire(ms)
 	}
 	return out
-}
-
-// findDuplicate returns the receipt of an earlier append with the same dedup key, or
-// nil. owner is the ID of the queue or stream.
-func (w *writeTxn) findDuplicate(owner uint64, dedup string) *eventspb.Receipt {
-	if dedup == "" {
-		return nil
-	}
-	k := &storepb.DedupEntry{}
-	if !w.read(dedups, scopedKey(owner, dedup), k) {
-		return nil
-	}
-	return &eventspb.Receipt{Seq: k.GetSeq(), Id: k.GetId(), Duplicate: true}
-}
-
-// remember stores a receipt for the dedup window if the append has a dedup key.
-func (w *writeTxn) remember(owner uint64, dedup string, r *eventspb.Receipt) *eventspb.Receipt {
-	if dedup != "" {
-		w.putDedup(scopedKey(owner, dedup), &storepb.DedupEntry{Seq: r.GetSeq(), Id: r.GetId()})
-	}
-	return r
-}
-
-func (w *writeTxn) putDedup(key []byte, k *storepb.DedupEntry) {
-	w.write(dedups, key, k)
-	w.put(expiry, expiryKey(w.after(w.bounds.dedupMs), expiresDedup, key), emptyValue)
-}
-
-// txnOwner is the owner ID for the dedup keys of whole transactions. No queue or stream
-// has this ID.
-const txnOwner = 0
-
-// findDuplicateTxn returns the receipts of an earlier transaction with the same dedup
-// key, or nil.
-func (w *writeTxn) findDuplicateTxn(dedup string) []*eventspb.Receipt {
-	k := &storepb.DedupEntry{}
-	if dedup == "" || !w.read(dedups, scopedKey(txnOwner, dedup), k) {
-		return nil
-	}
-	for _, r := range k.GetReceipts() {
-		r.Duplicate = true
-	}
-	return k.GetReceipts()
-}
-
-// rememberTxn stores a transaction's receipts for the dedup window.
-func (w *writeTxn) rememberTxn(dedup string, all []*eventspb.Receipt) {
-	if dedup != "" {
-		w.putDedup(scopedKey(txnOwner, dedup), &storepb.DedupEntry{Receipts: all})
-	}
 }

@@ -47,6 +47,8 @@ type writeTxn struct {
 	dueChanges []dueChange
 	// touched holds what the zone maps must learn at the next publish.
 	touched []touch
+	// failures holds the changes of the failureIndex since the last publish.
+	failures []failure
 }
 
 // descriptorKey identifies a descriptor by bucket and name.

@@ -32,6 +32,8 @@ type Lineage struct {
 	Backlog bool
 	// Queue has delivered the call, whose ID is RequestID. Both are empty if it is synchronous, or if several calls could be meant.
 	Queue, RequestID string
+	// Group is the one that its submissions inherit. It is empty in the same cases.
+	Group string
 }
 
 // join returns the lineage of something that either call may have caused. The greater depth keeps a function from
@@ -154,6 +156,7 @@ func (r *roster) lineage(id string) Lineage {
 	all.Trace = owner.Trace
 	if id == "" {
 		all.Queue = owner.Queue
+		all.Group = owner.Group
 		all.RequestID = owner.RequestID
 	}
 	return all

@@ -25,26 +25,26 @@ import (
 
 // fakeCalls records accepted calls and completes them immediately by echoing the event.
 type fakeCalls struct {
-	invocation.Bulk // package node tests it
+	invocation.Async // package node tests the rest
 
 	mu       sync.Mutex
 	accepted []dispatch.Submission // guarded by mu
 	refuse   error
 }
 
-func (f *fakeCalls) Accept(_ context.Context, call *dispatch.Submission) (string, error) {
+func (f *fakeCalls) Accept(_ context.Context, _ string, calls ...*dispatch.Submission) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if call.Function == "missing" {
-		return "", fmt.Errorf("%w: %s", plugins.ErrNotFound, call.Function)
+	if calls[0].Function == "missing" {
+		return fmt.Errorf("%w: %s", plugins.ErrNotFound, calls[0].Function)
 	}
 	if f.refuse != nil {
-		return "", f.refuse
+		return f.refuse
 	}
-	kept := *call
-	kept.Body = bytes.Clone(call.Body)
+	kept := *calls[0]
+	kept.Body = bytes.Clone(kept.Body)
 	f.accepted = append(f.accepted, kept)
-	return call.RequestID, nil
+	return nil
 }
 
 func (f *fakeCalls) Status(_ context.Context, app, id string) (*async.Status, error) {
@@ -88,19 +88,15 @@ func (*fakeCalls) Report(context.Context, string, string) (_, _ []byte, _ error)
 	return nil, nil, nil
 }
 
-func (*fakeCalls) CancelAllRisk(context.Context, string, async.Selector) (string, error) {
-	return "", nil
-}
-
 func (*fakeCalls) CancelAll(context.Context, string, async.Selector) (int, error) { return 0, nil }
 
 func (*fakeCalls) RedriveAll(context.Context, string, async.Selector) (int, error) { return 0, nil }
 
-func (*fakeCalls) CancelRisk(context.Context, string, string) (string, error) { return "", nil }
+func (*fakeCalls) DeleteAll(context.Context, string, async.Selector) (int, error) { return 0, nil }
 
-func (f *fakeCalls) Cancel(ctx context.Context, app, id string) (bool, error) {
+func (f *fakeCalls) Cancel(ctx context.Context, app, id string) error {
 	_, err := f.Status(ctx, app, id)
-	return false, err
+	return err
 }
 
 func (f *fakeCalls) List(ctx context.Context, app string, _ async.Query) (page async.Listing, err error) {

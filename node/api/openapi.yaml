@@ -1583,7 +1583,7 @@ paths:
       x-experimental: true
   /v1/apps/{app}/invocations/{id}:
     delete:
-      description: A waiting call will not run, and a running call is stopped.
+      description: A waiting call will not run. A running call is stopped, and ends as cancelled whatever its handler returns. The answer is 404 for a call that has already ended.
       operationId: cancelInvocation
       parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/path.id'}]
       responses:
@@ -1674,6 +1674,27 @@ paths:
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Problem'}
       summary: Cancels the waiting and running calls that a selector matches, however many they are (experimental)
+      tags: [selection]
+      x-experimental: true
+  /v1/apps/{app}/invocations/delete:
+    post:
+      description: A failed call keeps its dead letter. The selector must not be empty.
+      operationId: deleteInvocations
+      parameters: [{$ref: '#/components/parameters/path.app'}]
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/Selector'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Affected'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Deletes the results of the finished calls that a selector matches, however many they are (experimental)
       tags: [selection]
       x-experimental: true
   /v1/apps/{app}/invocations/lookup:
@@ -7653,7 +7674,7 @@ components:
       required: [id]
       type: object
     Submissions:
-      description: Submissions are asynchronous calls of one function, which are stored together. A durable function refuses them.
+      description: Submissions are asynchronous calls of one function, which are stored together.
       properties:
         attributes:
           additionalProperties: {type: string}

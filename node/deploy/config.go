@@ -9,12 +9,7 @@ import (
 // CompleteConfig returns a copy of a new version's settings, with the defaults and the app's network rules applied.
 func CompleteConfig(view *state.View, app state.AppName, cfg *clusterpb.VersionConfig) *clusterpb.VersionConfig {
 	cfg = state.WithDefaults(cfg)
-	// The user has not asked for strict results, so they must not make a deploy fail during an upgrade.
-	cfg.StrictResults = cfg.StrictResults && canCheckResults(view)
+	// The user has not asked for this, so it must not make a deploy fail during an upgrade.
+	cfg.InheritsGroup = view.RefuseFeatures(feature.Used(&clusterpb.VersionConfig{InheritsGroup: true})) == nil
 	return view.WithNetworkRules(app, cfg)
-}
-
-// canCheckResults reports whether every node's build knows strict results.
-func canCheckResults(view *state.View) bool {
-	return view.RefuseFeatures(feature.Used(&clusterpb.VersionConfig{StrictResults: true})) == nil
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/async"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -22,6 +23,15 @@ func (s *Messages) purge(c *rest.Request) error {
 	}
 	if kind, _, _, _ := events.Split(queue); kind.Durable() && !in.Dead {
 		return rest.BadRequest("open executions need these messages; use `covey execution stop`")
+	}
+	if app := string(rest.AppOf(c.R)); !in.Dead && s.Calls != nil && s.Calls.HoldsCalls(app, queue) { // each must end with a status
+		rest.SetReadDeadline(c.W, time.Time{}) // its end would cancel the work on a large backlog
+		n, err := s.Calls.Purge(c.R.Context(), app, queue, async.Selector{Group: in.Group, Cause: in.Cause}, in.Seqs)
+		c.AuditDetail(fmt.Sprintf("messages=%d dead=false", n))
+		if err != nil {
+			return err
+		}
+		return c.Reply(http.StatusOK, wire.Moved{Moved: uint64(n)})
 	}
 	if in.Group != "" || in.Cause != "" {
 		return s.moveMatching(c, &eventspb.BrowseRequest{Queue: queue, Group: in.Group, Dead: in.Dead}, in.Cause, func(seqs []uint64) *eventspb.Txn {

@@ -29,6 +29,8 @@ type Calls interface {
 	Report(ctx context.Context, app, group string) (report, failures []byte, _ error)
 	Reports(ctx context.Context, app string) ([]*eventspb.Item, error)
 	OpenInput(ctx context.Context, app string, m *eventspb.Message) (io.ReadCloser, error)
+	HoldsCalls(app, queue string) bool
+	Purge(ctx context.Context, app, queue string, sel async.Selector, seqs []uint64) (int, error)
 }
 
 // Past collects what the nodes remember of background work. Package inspect implements and documents it.

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
-	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/async"
@@ -17,18 +15,14 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// Calls stores and tracks asynchronous calls. [async.Calls] implements it.
+// Calls is what host calls need of [async.Calls].
 type Calls interface {
-	submission.Store
-	Selection
-	Accept(ctx context.Context, call *dispatch.Submission) (id string, err error)
+	submission.Calls
 	SetProgress(ctx context.Context, app, queue, id string, value []byte) error
-	Status(ctx context.Context, app, id string) (*async.Status, error)
-	Wait(ctx context.Context, app string, from *async.Status, limit time.Duration, failures uint32) (*async.Status, error)
-	OpenResponse(ctx context.Context, app string, r *dispatch.Result) (io.ReadCloser, error)
-	CancelRisk(ctx context.Context, app, id string) (risk string, err error)
-	Cancel(ctx context.Context, app, id string) (overlaps bool, err error)
 }
+
+// defaultListed is the size of a page of calls.
+const defaultListed = 100
 
 // callOperations serve the host calls about submitted calls. Their targets name no function, so each authorizes itself.
 var callOperations = map[string]func(*Server, context.Context, *request) (*plugins.HostReply, error){
@@ -39,15 +33,18 @@ var callOperations = map[string]func(*Server, context.Context, *request) (*plugi
 
 	frame.OpGroup:        (*Server).group,
 	frame.OpListCalls:    (*Server).listCalls,
-	frame.OpCancelCalls:  (*Server).cancelCalls,
-	frame.OpRedriveCalls: (*Server).redriveCalls,
+	frame.OpCancelCalls:  actOnSelected(submission.Calls.CancelAll),
+	frame.OpRedriveCalls: actOnSelected(submission.Calls.RedriveAll),
+	frame.OpDeleteCalls:  actOnSelected(submission.Calls.DeleteAll),
 }
 
-// mayInvoke returns an error unless the caller may invoke a function of the request's app, or all of them if the name is empty.
-// A function that may make a call may also follow it and cancel it.
-func (s *Server) mayInvoke(r *request, function string) error {
-	r.on.Name = cmp.Or(function, "*")
-	return s.cfg.Guard.Check(auth.CallerOf(r.caller), r.on)
+// principalOf returns the caller of a request. A function that may make a call may also follow it and cancel it.
+func (s *Server) principalOf(r *request) submission.Principal {
+	return submission.Principal{App: r.on.App, May: func(app, function string) error {
+		r.on.App = app
+		r.on.Name = cmp.Or(function, "*")
+		return s.cfg.Guard.Check(auth.CallerOf(r.caller), r.on)
+	}}
 }
 
 func (s *Server) progress(ctx context.Context, r *request) (*plugins.HostReply, error) {
@@ -63,7 +60,7 @@ func (s *Server) findCall(ctx context.Context, r *request) (*async.Status, error
 	if err != nil {
 		return nil, err
 	}
-	err = s.mayInvoke(r, call.Function)
+	err = s.principalOf(r).May(r.on.App, call.Function)
 	if err != nil && r.on.App != r.caller.App { // the denial would tell another app's IDs and functions
 		return nil, async.UnknownCall(r.on.App, r.Target)
 	}
@@ -93,13 +90,10 @@ func (s *Server) result(ctx context.Context, r *request) (*plugins.HostReply, er
 	if err != nil {
 		return nil, err
 	}
-	if call.Status != dispatch.StatusSucceeded {
-		return nil, problem(frame.ErrorConflict, "there is no result: the call is %s", call.Status)
-	}
-	if call.Bytes > s.cfg.MaxBody {
+	if call.Status == dispatch.StatusSucceeded && call.Bytes > s.cfg.MaxBody {
 		return nil, problem(frame.ErrorTooLarge, "the result has %d bytes, and a function can read %d; let the call write it to a bucket", call.Bytes, s.cfg.MaxBody)
 	}
-	body, err := s.cfg.Calls.OpenResponse(ctx, r.on.App, &call.Result)
+	body, err := submission.OpenResult(ctx, s.cfg.Calls, r.on.App, call)
 	if err != nil {
 		return nil, err
 	}
@@ -116,18 +110,47 @@ func (s *Server) cancel(ctx context.Context, r *request) (*plugins.HostReply, er
 	if _, err := s.findCall(ctx, r); err != nil {
 		return nil, err
 	}
-	risk, err := s.cfg.Calls.CancelRisk(ctx, r.on.App, r.Target)
+	return newReply(), s.cfg.Calls.Cancel(ctx, r.on.App, r.Target)
+}
+
+func (s *Server) group(ctx context.Context, r *request) (*plugins.HostReply, error) {
+	if err := s.principalOf(r).May(r.on.App, ""); err != nil { // a group may have calls of any function
+		return nil, err
+	}
+	wait, err := r.millis(frame.OptionWait, 0)
 	if err != nil {
 		return nil, err
 	}
-	if risk != "" {
-		return nil, unconfirmed(risk)
-	}
-	_, err = s.cfg.Calls.Cancel(ctx, r.on.App, r.Target)
-	return newReply(), err
+	return replyWith(submission.Counts(ctx, s.cfg.Calls, r.on.App, r.Target, wait))
 }
 
-// unconfirmed refuses a cancellation that has a risk, which only a person can accept.
-func unconfirmed(risk string) error {
-	return problem(frame.ErrorConflict, "the cancellation would %s", risk)
+func (s *Server) listCalls(ctx context.Context, r *request) (*plugins.HostReply, error) {
+	in, err := submission.DecodeSelector(r.Body, r.decodeText)
+	if err != nil {
+		return nil, err
+	}
+	limit, err := r.number(frame.OptionMax, defaultListed)
+	if err != nil {
+		return nil, err
+	}
+	page := async.Query{Limit: int(min(limit, async.MaxList)), Marker: r.options[frame.OptionAfter]}
+	return replyWith(s.principalOf(r).List(ctx, s.cfg.Calls, in, page))
+}
+
+func actOnSelected(act submission.Action) func(*Server, context.Context, *request) (*plugins.HostReply, error) {
+	return func(s *Server, ctx context.Context, r *request) (*plugins.HostReply, error) {
+		in, err := submission.DecodeSelector(r.Body, r.decodeText)
+		if err != nil {
+			return nil, err
+		}
+		return replyWith(s.principalOf(r).Act(ctx, s.cfg.Calls, act, in))
+	}
+}
+
+// replyWith returns the JSON of an operation's answer, or its error.
+func replyWith[T any](answer T, err error) (*plugins.HostReply, error) {
+	if err != nil {
+		return nil, err
+	}
+	return jsonReply(answer)
 }

@@ -3,6 +3,7 @@ package hostcall
 import (
 	"context"
 
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/internal/asserted"
 	"github.com/covey-dev/covey/node/api/submission"
@@ -20,6 +21,11 @@ func (s *Server) send(ctx context.Context, r *request) (*plugins.HostReply, erro
 	cause := r.cause()
 	attributes := asserted.Escape(r.attributes, func(name string) bool { return cause[name] != "" })
 	e := publish.Event{ContentType: r.ContentType, Attributes: attributes, Body: r.Body, Delay: delay}
+	// Only work that Covey runs inherits the group. A message that no trigger takes would keep its group from ever finishing.
+	builtIn := r.on.Kind == string(state.QueueSource) && r.in.GetConnection() == ""
+	if builtIn && s.cfg.View().QueueTrigger(state.AppName(r.on.App), r.on.Name) != nil {
+		e.Group = r.inheritedGroup()
+	}
 	options, err := r.callOptions()
 	if err != nil {
 		return nil, err

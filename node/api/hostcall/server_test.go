@@ -67,7 +67,7 @@ func open(t *testing.T) *fixture {
 	plane := eventstest.New(t, nil)
 	n := &fixture{t: t, store: store, plane: plane}
 	calls, err := async.New(async.Config{
-		Log: plane, Store: plane, Inspector: plane, Blobs: noBlobs{}, View: store.View, Fresh: consistent{store}.Consistent, Clock: clock.System{},
+		Store: plane, Inspector: plane, Blobs: noBlobs{}, View: store.View, Fresh: consistent{store}.Consistent, Clock: clock.System{},
 		Rules: func(string) *dispatch.Rule { return nil },
 	})
 	if err != nil {
@@ -108,15 +108,15 @@ func (n *fixture) Invoke(_ context.Context, req *plugins.Call) (*plugins.Result,
 	return nil, fmt.Errorf("%w %s/%s", plugins.ErrNotFound, req.App, req.Function)
 }
 
-// recorder notes the calls that are submitted singly.
+// recorder notes the calls that are submitted.
 type recorder struct {
 	*async.Calls
 	n *fixture
 }
 
-func (r recorder) Accept(ctx context.Context, call *dispatch.Submission) (string, error) {
-	r.n.calls = append(r.n.calls, call)
-	return r.Calls.Accept(ctx, call)
+func (r recorder) Accept(ctx context.Context, key string, calls ...*dispatch.Submission) error {
+	r.n.calls = append(r.n.calls, calls...)
+	return r.Calls.Accept(ctx, key, calls...)
 }
 
 // ask makes a host call as a function of app shop. Options are pairs.

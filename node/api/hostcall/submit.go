@@ -6,7 +6,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"slices"
 
 	"github.com/oklog/ulid/v2"
 
@@ -26,8 +25,19 @@ func (r *request) callOptions() (o wire.CallOptions, err error) {
 	if o.DelayMS, err = r.number(frame.OptionDelay, 0); err != nil {
 		return o, err
 	}
+	if o.NoGroup, err = submission.Flag(frame.OptionNoGroup, r.options[frame.OptionNoGroup]); err != nil {
+		return o, err
+	}
 	o.Replace, err = submission.Flag(frame.OptionReplace, r.options[frame.OptionReplace])
 	return o, err
+}
+
+// inheritedGroup returns the group of the running call, unless the request is for another app, where that name means nothing.
+func (r *request) inheritedGroup() string {
+	if r.on.App != r.caller.App {
+		return ""
+	}
+	return r.Group
 }
 
 // submit enqueues an asynchronous invocation.
@@ -37,17 +47,14 @@ func (s *Server) submit(ctx context.Context, r *request) (*plugins.HostReply, er
 		return nil, err
 	}
 	call := &dispatch.Submission{Call: *requestOf(r)}
-	if err := submission.Apply(call, options); err != nil {
-		return nil, err
-	}
-	id, err := s.cfg.Calls.Accept(ctx, call)
-	if err != nil {
+	call.Group = r.inheritedGroup()
+	if err := submission.One(ctx, s.cfg.Calls, call, options); err != nil {
 		return nil, err
 	}
 	if call.Duplicate {
-		return newReply(frame.OptionID, id, frame.OptionDuplicate, "true"), nil
+		return newReply(frame.OptionID, call.RequestID, frame.OptionDuplicate, "true"), nil
 	}
-	return newReply(frame.OptionID, id), nil
+	return newReply(frame.OptionID, call.RequestID), nil
 }
 
 // submitAll enqueues several invocations of one function.
@@ -64,20 +71,20 @@ func (s *Server) submitAll(ctx context.Context, r *request) (*plugins.HostReply,
 	}
 	bulk.Shared.Qualifier = cmp.Or(r.qualifier, bulk.Qualifier)
 	bulk.Key = cmp.Or(bulk.Key, ulid.Make().String())
-	ids := make([]string, len(bulk.Calls))
+	bulk.Shared.Group = r.inheritedGroup()
 	for i := range bulk.Calls {
-		ids[i] = cmp.Or(bulk.Calls[i].ID, ulid.Make().String())
-		bulk.Calls[i].ID = ids[i]
+		one := &bulk.Calls[i]
+		one.ID = cmp.Or(one.ID, ulid.Make().String())
+		one.RoutingKey = cmp.Or(one.RoutingKey, one.OrderKey) // as for a single call
 	}
-	out, refused, err := bulk.Submit(ctx, s.cfg.Calls)
+	out, calls, err := bulk.Submit(ctx, s.cfg.Calls)
 	if err != nil {
 		return nil, err
 	}
-	for i, id := range ids {
-		if refused[i] != nil {
-			ids[i] = ""
-		} else if at := slices.IndexFunc(out.Duplicates, func(d wire.DuplicateSubmission) bool { return d.ID == id }); at >= 0 {
-			ids[i] = out.Duplicates[at].Original
+	ids := make([]string, len(calls))
+	for i := range calls {
+		if calls[i].Refused == nil {
+			ids[i] = calls[i].RequestID
 		}
 	}
 	return jsonReply(struct {

@@ -1,7 +1,6 @@
 package invocation
 
 import (
-	"context"
 	"fmt"
 	"math"
 	"net/http"
@@ -9,20 +8,12 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/events/async"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/api/submission"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
 )
-
-// Bulk handles many asynchronous calls at a time. [async.Calls] implements it.
-type Bulk interface {
-	submission.Store
-	Release(ctx context.Context, app string, ids []string) error
-	Backlog(ctx context.Context, f state.FunctionKey, run string, upcoming uint64) (async.Backlog, error)
-}
 
 // submitInvocations serves POST …/functions/{name}/submissions.
 func (s *Handler) submitInvocations(c *rest.Request) error {
@@ -49,13 +40,13 @@ func (s *Handler) submitInvocations(c *rest.Request) error {
 	}
 	// The metrics count each call, as if it had come alone.
 	counter := exchange{s: s, begin: time.Now(), app: rest.AppOf(c.R), name: state.FunctionName(c.R.PathValue("name"))}
-	out, refused, err := s.submit(c, &bulk)
+	out, calls, err := s.submit(c, &bulk)
 	if err != nil {
 		counter.countFailure(rest.FailureOf(err).Status)
 		return err
 	}
-	for _, why := range refused {
-		if why == nil {
+	for i := range calls {
+		if why := calls[i].Refused; why == nil {
 			counter.count(http.StatusAccepted)
 		} else {
 			counter.countFailure(rest.FailureOf(why).Status)
@@ -77,8 +68,8 @@ func (s *Handler) readPacked(c *rest.Request) ([]byte, error) {
 	return body, nil
 }
 
-// submit stores the calls, and also returns why it has refused each, or nil.
-func (s *Handler) submit(c *rest.Request, bulk *submission.Bulk) (_ wire.Submitted, refused []error, _ error) {
+// submit stores the calls, and also returns them.
+func (s *Handler) submit(c *rest.Request, bulk *submission.Bulk) (wire.Submitted, []dispatch.Submission, error) {
 	if s.Drain.Started() {
 		return wire.Submitted{}, nil, plugins.ErrDraining
 	}

@@ -24,6 +24,7 @@ import (
 	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/api/static"
+	"github.com/covey-dev/covey/node/api/submission"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -343,9 +344,9 @@ func (in *exchange) invokeRoute(t *clusterpb.Trigger, req *plugins.Call) (*plugi
 	}
 	// The caller may be anonymous, so it does not choose the ID.
 	req.RequestID = plugins.NewCall("", "", "", "", nil).RequestID
-	id, err := in.s.Async.Accept(in.r.Context(), &dispatch.Submission{Call: *req})
+	err = submission.One(in.r.Context(), in.s.Async, &dispatch.Submission{Call: *req}, wire.CallOptions{})
 	if err == nil {
-		in.accepted(id)
+		in.accepted(req.RequestID)
 	}
 	return nil, err
 }

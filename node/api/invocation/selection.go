@@ -1,7 +1,6 @@
 package invocation
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -9,23 +8,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/async"
-	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/api/submission"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
 )
-
-// Selection counts groups, and acts on the calls that a selector matches. [async.Calls] implements it.
-type Selection interface {
-	Group(ctx context.Context, app, group string, wait time.Duration) (*eventspb.GroupInfo, error)
-	SetReport(ctx context.Context, app, group string, report, failures []byte) error
-	Report(ctx context.Context, app, group string) (report, failures []byte, _ error)
-	CancelAllRisk(ctx context.Context, app string, sel async.Selector) (risk string, err error)
-	CancelAll(ctx context.Context, app string, sel async.Selector) (int, error)
-	RedriveAll(ctx context.Context, app string, sel async.Selector) (int, error)
-}
 
 func (s *Handler) selectionRoutes() []rest.Route {
 	return []rest.Route{
@@ -35,13 +24,19 @@ func (s *Handler) selectionRoutes() []rest.Route {
 		{Method: "PUT", Path: "/v1/apps/{app}/groups/{group}/map", Action: auth.Invoke, Handle: rest.WithBody(s.reportMap), In: wire.MapReport{}},
 		// CancelInvocations cancels the waiting and running calls that a selector matches, however many they are. The selector must not be empty.
 		{
-			Method: "POST", Path: "/v1/apps/{app}/invocations/cancel", Action: auth.Invoke, Handle: rest.WithBody(s.cancelInvocations),
+			Method: "POST", Path: "/v1/apps/{app}/invocations/cancel", Action: auth.Invoke, Handle: s.actOnSelected(submission.Calls.CancelAll),
 			In: wire.Selector{}, Out: wire.Affected{}, Audited: true,
 		},
 		// RedriveInvocations gives the failed calls that a selector matches new attempts, however many they are.
 		{
-			Method: "POST", Path: "/v1/apps/{app}/invocations/redrive", Action: auth.Invoke, Handle: rest.WithBody(s.redriveInvocations),
+			Method: "POST", Path: "/v1/apps/{app}/invocations/redrive", Action: auth.Invoke, Handle: s.actOnSelected(submission.Calls.RedriveAll),
 			In: wire.Selector{}, Out: wire.Affected{}, Audited: true, Once: true,
+		},
+		// DeleteInvocations deletes the results of the finished calls that a selector matches, however many they are.
+		// A failed call keeps its dead letter. The selector must not be empty.
+		{
+			Method: "POST", Path: "/v1/apps/{app}/invocations/delete", Action: auth.Invoke, Handle: s.actOnSelected(submission.Calls.DeleteAll),
+			In: wire.Selector{}, Out: wire.Affected{}, Audited: true,
 		},
 	}
 }
@@ -54,19 +49,15 @@ func (s *Handler) getGroup(c *rest.Request) error {
 	if q.Err != nil {
 		return q.Err
 	}
-	if err := wire.CheckGroup(group); err != nil {
-		return rest.BadRequest(err.Error())
-	}
 	ctx, cancel := c.UntilDrain()
 	defer cancel()
-	info, err := s.Async.Group(ctx, app, group, wait)
+	out, err := submission.Counts(ctx, s.Async, app, group, wait)
 	if draining := ctx.Err() != nil && c.R.Context().Err() == nil; err != nil && draining {
-		info, err = s.Async.Group(c.R.Context(), app, group, 0)
+		out, err = submission.Counts(c.R.Context(), s.Async, app, group, 0)
 	}
 	if err != nil {
 		return err
 	}
-	out := submission.Group(group, info)
 	report, failures, err := s.Async.Report(c.R.Context(), app, group)
 	if err == nil {
 		out.Map, err = submission.MapReport(report, failures)
@@ -109,30 +100,51 @@ func (s *Handler) reportMap(c *rest.Request, in wire.MapReport) error {
 	return c.NoContent()
 }
 
-// cancelInvocations serves POST …/invocations/cancel.
-func (s *Handler) cancelInvocations(c *rest.Request, in wire.Selector) error {
-	risk, err := s.Async.CancelAllRisk(c.R.Context(), string(rest.AppOf(c.R)), async.Selector(in))
+// principalOf returns the caller of a request, who needs a scope in each app that its selector names.
+func principalOf(c *rest.Request, action auth.Action) submission.Principal {
+	return submission.Principal{App: string(rest.AppOf(c.R)), May: func(app, _ string) error { return c.Caller.Allows(action, state.AppName(app)) }}
+}
+
+// listInvocations serves GET …/invocations.
+func (s *Handler) listInvocations(c *rest.Request) error {
+	q := c.Query()
+	for _, name := range [...]string{"function", "group", "status", "error_type", "cause", "since", "until"} {
+		if q.Has(name) && q.Get(name) == "" {
+			return submission.EmptyField(name)
+		}
+	}
+	page := async.Query{Jobs: q.Bool("jobs"), Marker: q.Get("marker"), Limit: q.Int("limit", 100, 1, async.MaxList)}
+	in := wire.Selector{
+		Function: q.Get("function"), Group: q.Get("group"), Status: q.Get("status"), ErrorType: q.Get("error_type"), Cause: q.Get("cause"),
+		Since: q.Time("since"), Until: q.Time("until"),
+	}
+	if q.Bool("running") {
+		q.Check(in.Status == "" || in.Status == async.StatusRunning, "running contradicts status; leave out one of them")
+		in.Status = async.StatusRunning
+	}
+	if q.Err != nil {
+		return q.Err
+	}
+	out, err := principalOf(c, auth.Read).List(c.R.Context(), s.Async, in, page)
 	if err != nil {
 		return err
 	}
-	if err := c.RefuseUnconfirmed(risk); err != nil {
-		return err
-	}
-	return affect(c, in, s.Async.CancelAll)
+	return c.Reply(http.StatusOK, out)
 }
 
-// redriveInvocations serves POST …/invocations/redrive.
-func (s *Handler) redriveInvocations(c *rest.Request, in wire.Selector) error {
-	return affect(c, in, s.Async.RedriveAll)
-}
-
-// affect runs an operation on the selected calls, and responds with their number.
-func affect(c *rest.Request, in wire.Selector, do func(context.Context, string, async.Selector) (int, error)) error {
-	rest.SetReadDeadline(c.W, time.Time{}) // its end would cancel the work on a large backlog
-	n, err := do(c.R.Context(), string(rest.AppOf(c.R)), async.Selector(in))
-	c.AuditDetail(fmt.Sprintf("calls=%d function=%.64s group=%.64q", n, in.Function, in.Group))
-	if err != nil {
-		return err
-	}
-	return c.Reply(http.StatusOK, wire.Affected{Affected: n})
+// actOnSelected returns the handler that applies an action to the calls that the body selects, and responds with their number.
+func (s *Handler) actOnSelected(act submission.Action) func(*rest.Request) error {
+	return rest.WithBody(func(c *rest.Request, text json.RawMessage) error {
+		in, err := submission.DecodeSelector(text, c.Unmarshal)
+		if err != nil {
+			return err
+		}
+		rest.SetReadDeadline(c.W, time.Time{}) // its end would cancel the work on a large backlog
+		out, err := principalOf(c, auth.Invoke).Act(c.R.Context(), s.Async, act, in)
+		c.AuditDetail(fmt.Sprintf("calls=%d function=%.64s group=%.64q", out.Affected, in.Function, in.Group))
+		if err != nil {
+			return err
+		}
+		return c.Reply(http.StatusOK, out)
+	})
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/covey-dev/covey/internal/sender"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/api/socket"
+	"github.com/covey-dev/covey/node/api/submission"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/plugins"
@@ -215,7 +216,7 @@ func (ws *webSocket) disconnect(ctx context.Context, status int, reason string) 
 	defer cancel()
 	call := ws.newCall(r.ID, event)
 	call.Deadline = time.Time{}
-	if _, err := ws.s.Async.Accept(ctx, &dispatch.Submission{Call: call}); err != nil {
+	if err := submission.One(ctx, ws.s.Async, &dispatch.Submission{Call: call}, wire.CallOptions{}); err != nil {
 		ws.s.Sockets.CountLost(func() {
 			ws.s.Logger.Warn().Err(err).Str("function", call.App+"/"+call.Function).
 				Msg("the event for a closed websocket is lost; covey_websocket_disconnects_lost_total counts all of them")

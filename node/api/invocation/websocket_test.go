@@ -27,9 +27,9 @@ func (loneCluster) Require(query.Role, ...string)          {}
 // stalledQueue accepts no call.
 type stalledQueue struct{ Async }
 
-func (stalledQueue) Accept(ctx context.Context, _ *dispatch.Submission) (string, error) {
+func (stalledQueue) Accept(ctx context.Context, _ string, _ ...*dispatch.Submission) error {
 	<-ctx.Done()
-	return "", ctx.Err()
+	return ctx.Err()
 }
 
 func TestLostDisconnectsAreLoggedOncePerMinute(t *testing.T) {

@@ -34,11 +34,6 @@ type Bulk struct {
 	packed bool
 }
 
-// Store stores calls together. Package async implements it.
-type Store interface {
-	AcceptAll(ctx context.Context, key string, calls []*dispatch.Submission) (refused []error, err error)
-}
-
 // Unpack sets b.Submissions from a body of the type [wire.PackedType]. The payloads remain parts of body.
 func (b *Bulk) Unpack(body []byte, unmarshal func(text []byte, out any) error) error {
 	head, payloads, _ := bytes.Cut(body, []byte("\n"))
@@ -60,8 +55,8 @@ func (b *Bulk) Unpack(body []byte, unmarshal func(text []byte, out any) error) e
 	return nil
 }
 
-// Submit stores the calls that are valid. It also returns why it has refused each call, or nil.
-func (b *Bulk) Submit(ctx context.Context, store Store) (out wire.Submitted, refused []error, _ error) {
+// Submit stores the calls that are valid. It also returns all calls, with what has become of each.
+func (b *Bulk) Submit(ctx context.Context, store Calls) (out wire.Submitted, _ []dispatch.Submission, _ error) {
 	if err := checkRequest(b.Submissions); err != nil {
 		return out, nil, err
 	}
@@ -71,10 +66,8 @@ func (b *Bulk) Submit(ctx context.Context, store Store) (out wire.Submitted, ref
 	}
 	shared := b.Shared
 	shared.Supply(attributes)
-	refused = make([]error, len(b.Calls))
 	all := make([]dispatch.Submission, len(b.Calls))
-	calls := make([]*dispatch.Submission, 0, len(all))
-	places := make([]int, 0, len(all)) // of those calls in the request
+	valid := make([]*dispatch.Submission, 0, len(all))
 	for i := range all {
 		call, one := &all[i], &b.Calls[i]
 		*call = dispatch.Submission{Call: shared, Watched: b.Watched, InputName: one.Name}
@@ -88,35 +81,30 @@ func (b *Bulk) Submit(ctx context.Context, store Store) (out wire.Submitted, ref
 		if err := b.NameObjects(call, one.Input, one.Output); err != nil {
 			return out, nil, err
 		}
-		refused[i] = Apply(call, one.CallOptions)
-		if refused[i] == nil && len(one.Attributes) > 0 {
-			refused[i] = b.supplyOwn(call, attributes, one.Attributes)
+		call.Refused = apply(call, one.CallOptions)
+		if call.Refused == nil && len(one.Attributes) > 0 {
+			call.Refused = b.supplyOwn(call, attributes, one.Attributes)
 		}
-		if refused[i] == nil {
-			calls = append(calls, call)
-			places = append(places, i)
+		if call.Refused == nil {
+			valid = append(valid, call)
 		}
 	}
-	if len(calls) > 0 {
-		reasons, err := store.AcceptAll(ctx, b.Key, calls)
-		if err != nil {
+	if len(valid) > 0 {
+		if err := store.Accept(ctx, b.Key, valid...); err != nil {
 			return out, nil, err
 		}
-		for n, i := range places {
-			refused[i] = reasons[n]
-			if calls[n].Duplicate {
-				out.Duplicates = append(out.Duplicates, wire.DuplicateSubmission{ID: b.Calls[i].ID, Original: calls[n].RequestID})
-			}
-		}
 	}
-	for i, why := range refused {
-		if why != nil {
-			failure := rest.FailureOf(why)
+	for i := range all {
+		switch call, id := &all[i], b.Calls[i].ID; {
+		case call.Refused != nil:
+			failure := rest.FailureOf(call.Refused)
 			reason := strings.ToValidUTF8(failure.Detail[:min(len(failure.Detail), maxRefusal)], "")
-			out.Refused = append(out.Refused, wire.RefusedSubmission{ID: b.Calls[i].ID, Reason: reason, Code: failure.Code})
+			out.Refused = append(out.Refused, wire.RefusedSubmission{ID: id, Reason: reason, Code: failure.Code})
+		case call.RequestID != id: // in a repeated request all are duplicates, so only the ID tells
+			out.Duplicates = append(out.Duplicates, wire.DuplicateSubmission{ID: id, Original: call.RequestID})
 		}
 	}
-	return out, refused, nil
+	return out, all, nil
 }
 
 // supplyOwn gives a call both the attributes of all calls and its own.

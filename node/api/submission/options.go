@@ -1,6 +1,3 @@
-// Package submission translates between the API's form of an asynchronous call and that of package events.
-// HTTP requests and the host calls of functions both pass through it, so they take the same options within the
-// same limits, and show the same status. It authorizes nothing.
 package submission
 
 import (
@@ -76,12 +73,14 @@ func RefuseOptions(r *http.Request) error {
 	return nil
 }
 
-// Apply validates options, and gives them to a call.
-func Apply(call *dispatch.Submission, o wire.CallOptions) error {
+// apply validates options, and gives them to a call. The call keeps the group that it has inherited, unless they name another or none.
+func apply(call *dispatch.Submission, o wire.CallOptions) error {
 	if err := o.Validate(); err != nil {
 		return invalid("%v", err)
 	}
-	call.Group = o.Group
+	if o.Group != "" || o.NoGroup {
+		call.Group = o.Group
+	}
 	call.Priority = events.PriorityName(events.ParsePriority(o.Priority))
 	call.OrderKey = o.OrderKey
 	call.Dedup = o.Dedup
@@ -90,12 +89,14 @@ func Apply(call *dispatch.Submission, o wire.CallOptions) error {
 	return nil
 }
 
-// ApplyToEvent validates options, and gives them to an event. It leaves the event's delay, which has a default.
+// ApplyToEvent is like apply for an event. It leaves the event's delay, which has a default.
 func ApplyToEvent(e *publish.Event, o wire.CallOptions) error {
 	if err := o.Validate(); err != nil {
 		return invalid("%v", err)
 	}
-	e.Group = o.Group
+	if o.Group != "" || o.NoGroup {
+		e.Group = o.Group
+	}
 	e.Priority = events.ParsePriority(o.Priority)
 	e.Key = o.OrderKey
 	e.Dedup = o.Dedup

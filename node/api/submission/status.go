@@ -14,12 +14,16 @@ func Status(app state.AppName, s *async.Status) wire.Invocation {
 	if to := s.Output; to != nil {
 		output = &wire.ObjectRef{Bucket: to.Bucket, Key: to.Key, ETag: to.ETag}
 	}
+	var waitReason string
+	if stage := s.Stage(); stage == async.StageDelayed || stage == async.StageRetrying {
+		waitReason = stage
+	}
 	return wire.Invocation{
 		ID: s.ID, App: string(app), Function: s.Function, Version: s.Version, Status: s.Status, Attempts: s.Attempts, LostNodes: s.LostNodes, Reason: s.Reason,
 		Accepted: s.Accepted, Next: s.Next, Finished: s.Finished, Node: s.Node, Took: wire.Duration(s.Took),
 		HTTPStatus: s.HTTPStatus, ContentType: s.ContentType, Bytes: s.Bytes, Error: s.Error, Job: s.Job, ExitCode: s.ExitCode,
 		InputSHA256: s.Input, Dropped: s.Dropped, Final: s.Final, Name: s.Name, Output: output, StartedExecution: s.StartedExecution,
-		Group: s.Group, Priority: s.Priority, OrderKey: s.OrderKey, Progress: s.Progress, ReplacedBy: s.ReplacedBy,
+		Group: s.Group, Priority: s.Priority, OrderKey: s.OrderKey, Progress: s.Progress, ReplacedBy: s.ReplacedBy, WaitReason: waitReason, Cancelling: s.Cancelling,
 	}
 }
 
@@ -39,14 +43,5 @@ func WithResponse(app state.AppName, s *async.Status) wire.FoundInvocation {
 func Group(name string, g *eventspb.GroupInfo) wire.Group {
 	out := wire.Group{Group: name, Waiting: g.GetWaiting(), Running: g.GetRunning(), Succeeded: g.GetSucceeded(), Failed: g.GetFailed(), Cancelled: g.GetCancelled()}
 	out.Total = out.Waiting + out.Running + out.Succeeded + out.Failed + out.Cancelled
-	return out
-}
-
-// Page returns the API's form of a page of calls.
-func Page(app state.AppName, page async.Listing) wire.Invocations {
-	out := wire.Invocations{More: page.More, Next: page.Next, List: wire.List[wire.Invocation]{Items: make([]wire.Invocation, len(page.Calls))}}
-	for i := range page.Calls {
-		out.Items[i] = Status(app, &page.Calls[i])
-	}
 	return out
 }

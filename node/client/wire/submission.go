@@ -13,7 +13,7 @@ const (
 // call has a Size instead of a Body. The payloads follow the line break, in their order and with nothing between them.
 const PackedType = "application/vnd.covey.submissions"
 
-// Submissions are asynchronous calls of one function, which are stored together. A durable function refuses them.
+// Submissions are asynchronous calls of one function, which are stored together.
 type Submissions struct {
 	// Key deduplicates the request for ten minutes. The IDs of the calls do not, so a call may be repeated under its ID.
 	Key string `json:"key"`
