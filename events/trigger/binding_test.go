@@ -85,6 +85,27 @@ func TestPoliciesFollowTheDefinitions(t *testing.T) {
 	}
 }
 
+func TestAFunctionShortensTheRetentionOfItsResults(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	s.trigger(state.TopicSource, nil)
+	for _, tc := range []struct {
+		cfg           *clusterpb.VersionConfig
+		calls, events time.Duration
+	}{
+		{&clusterpb.VersionConfig{ResultRetentionMs: 5000}, 5 * time.Second, 0},
+		{&clusterpb.VersionConfig{ResultRetentionMs: 5000, Job: true}, 5 * time.Second, 5 * time.Second},
+		{&clusterpb.VersionConfig{Job: true}, ResultRetention, ResultRetention},
+		{&clusterpb.VersionConfig{}, ResultRetention, 0},
+	} {
+		s.store.Deploy("shop", "pack", tc.cfg)
+		calls, events := s.rule("async/shop/pack"), s.rule("trigger/shop/t")
+		if calls.ResultRetention != tc.calls || events.ResultRetention != tc.events || calls.Job != tc.cfg.GetJob() {
+			t.Errorf("%v: calls have the rule %+v, and events %+v", tc.cfg, calls, events)
+		}
+	}
+}
+
 func TestRulesFollowTheDefinitions(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)

@@ -1,6 +1,7 @@
 package trigger
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -13,13 +14,18 @@ import (
 // maxJobsPerNode limits the jobs of one version on a node.
 const maxJobsPerNode = 256
 
+// versionOf returns the version that a trigger calls, or nil if it has none.
+func versionOf(view *state.View, t *clusterpb.Trigger) *state.Version {
+	v, _ := view.Resolve(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()), t.GetQualifier(), 0) // the call reports the error
+	return v
+}
+
 // jobOf returns the version that a trigger calls, or nil unless that is a job.
 func jobOf(view *state.View, t *clusterpb.Trigger) *state.Version {
-	v, err := view.Resolve(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()), t.GetQualifier(), 0)
-	if err != nil || !v.Config.GetJob() {
-		return nil
+	if v := versionOf(view, t); v != nil && v.Config.GetJob() {
+		return v
 	}
-	return v
+	return nil
 }
 
 // jobPolicy adapts the policy of a trigger's queue if its messages may start jobs.
@@ -51,16 +57,21 @@ func jobSlots(view *state.View, v *state.Version, m *state.Member) int {
 	return slots
 }
 
-// jobRule returns r, or an adapted copy if the trigger calls a job.
-func jobRule(view *state.View, t *clusterpb.Trigger, r *dispatch.Rule) *dispatch.Rule {
-	v := jobOf(view, t)
+// versionRule returns r, or an adapted copy if the version that the trigger calls is a job or has its own retention of results.
+func versionRule(view *state.View, t *clusterpb.Trigger, r *dispatch.Rule) *dispatch.Rule {
+	v := versionOf(view, t)
 	if v == nil || r == nil {
 		return r
 	}
+	retention := millis(v.Config.GetResultRetentionMs())
+	shortens := retention > 0 && r.ResultRetention > 0
+	if !v.Config.GetJob() && !shortens {
+		return r
+	}
 	own := *r
-	own.Job = true
-	own.ResultRetention = ResultRetention
-	if r.Retry.MaxAge > 0 { // or a job that fails after hours would be too old for a retry
+	own.Job = v.Config.GetJob()
+	own.ResultRetention = cmp.Or(retention, ResultRetention)
+	if own.Job && r.Retry.MaxAge > 0 { // or a job that fails after hours would be too old for a retry
 		own.Retry.MaxAge += time.Duration(r.Retry.Attempts) * v.Timeout()
 	}
 	return &own

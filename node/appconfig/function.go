@@ -57,6 +57,7 @@ func Function(c *clusterpb.VersionConfig) setting.List {
 		{Name: "scratch", Value: (*setting.Bytes)(&c.ScratchBytes), Min: 16 << 20, Max: 1 << 40, Help: "disk space for each instance's temporary files, which otherwise count as its memory"},
 		{Name: "timeout", Value: (*setting.Millis)(&c.TimeoutMs), Max: maxJobTimeout, Help: "maximum run time of a call; by default 30s, or 5m for http, 15m for workerd and for covey map, and 1h for a job; only a job may exceed " + setting.Millis(maxTimeout).String()},
 		{Name: "job", Value: &c.Job, Help: "run every call in the background, in an instance of its own, for up to 24 hours"},
+		{Name: "resultRetention", Value: (*setting.Millis)(&c.ResultRetentionMs), Min: 1000, Max: setting.Day, Help: "how long the status and the response of a finished asynchronous call or job are kept; by default 24h"},
 		{Name: "durable", Value: &c.Durable, NoFile: true, Help: "run every call as a durable execution, which can wait for days and survives the loss of its node"},
 		{Name: "durableTimeout", Value: (*setting.Millis)(&c.DurableTimeoutMs), Max: 366 * setting.Day, NoFile: true, Help: "maximum duration of a whole execution; by default 366d"},
 		{Name: "durableRetention", Value: (*setting.Millis)(&c.DurableRetentionMs), Max: 90 * setting.Day, NoFile: true, Help: "how long an execution and its name are kept after its end; by default 14d"},

@@ -37,6 +37,8 @@ type FunctionSpec struct {
 	TimeoutMS uint64 `json:"timeout_ms,omitempty"`
 	// Run every call in the background, in an instance of its own, for up to 24 hours.
 	Job bool `json:"job,omitempty"`
+	// How long the status and the response of a finished asynchronous call or job are kept; by default 24h (at least 1s; at most 24h).
+	ResultRetentionMS uint64 `json:"result_retention_ms,omitempty"`
 	// Run every call as a durable execution, which can wait for days and survives the loss of its node.
 	Durable bool `json:"durable,omitempty"`
 	// Maximum duration of a whole execution; by default 366d (at most 366d).
@@ -119,7 +121,7 @@ type Limits struct {
 	MaxTimeoutMS uint64 `json:"max_timeout_ms,omitempty"`
 	// Largest request body of a call.
 	MaxPayloadBytes uint64 `json:"max_payload_bytes,omitempty"`
-	// Storage quota for code, objects, queues, streams and tables.
+	// Storage quota for code, objects, queues, results, streams and tables.
 	MaxStorageBytes uint64 `json:"max_storage_bytes,omitempty"`
 	// Quota for the definitions of functions, triggers, releases and other resources (default 32MiB).
 	MaxStateBytes uint64 `json:"max_state_bytes,omitempty"`
