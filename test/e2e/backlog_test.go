@@ -226,7 +226,7 @@ func TestWaitingForARateIsNoFailure(t *testing.T) {
 			t.Fatalf("%+v, %v", call, err)
 		}
 	}
-	o.awaitSaid("async/slow has 2 waiting and 0 in progress: the function's rate is 0.001 a second", "describe slow")
+	o.awaitSaid("async/slow has 2 waiting and 0 running: the function's rate is 0.001 a second", "describe slow")
 	if said := o.do("status"); strings.Contains(said, "failed") {
 		t.Error(said)
 	}

@@ -220,7 +220,7 @@ func (k *kafkaRig) console(t *testing.T) {
 	admin.expect("GET", "queues/default/trigger/seen", "", 200, "2 waiting on k.")
 	await(t, kafkaWait, "the chart has the lag", func() error {
 		depths, err := k.api.Depths(t.Context(), "default", "trigger", "seen")
-		if err == nil && (len(depths) == 0 || depths[0].Waiting != 2 || depths[0].Oldest != 0) {
+		if err == nil && (len(depths) == 0 || depths[0].Unfinished != 2 || depths[0].Oldest != 0) {
 			return fmt.Errorf("it has %+v", depths)
 		}
 		return err

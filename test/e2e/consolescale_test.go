@@ -102,10 +102,10 @@ func (v *busyConsole) timePage(path string) (complete, slowest time.Duration) {
 func BenchmarkConsolePages(b *testing.B) {
 	small, large := newBusyConsole(b, 5, 5, 5), newBusyConsole(b, 300, 1_000_000, 100_000)
 	pages := []string{
-		"", "functions", "functions/default/fails", "calls?app=default&status=ready", "calls?app=default&status=failed", "calls?app=default&status=succeeded",
-		"calls?app=default&status=ready&group=customer-1", "calls?app=default&status=failed&since=2020-01-01T00:00", "calls?app=default&status=ready&since=HALFWAY",
+		"", "functions", "functions/default/fails", "calls?app=default&status=waiting", "calls?app=default&status=failed", "calls?app=default&status=succeeded",
+		"calls?app=default&status=waiting&group=customer-1", "calls?app=default&status=failed&since=2020-01-01T00:00", "calls?app=default&status=waiting&since=HALFWAY",
 		"calls/default?id=waits-0000003", "groups?app=default",
-		"queues", "queues/default/async/waits?status=ready", "queues/default/async/fails?status=failed", "actions/retry?app=default",
+		"queues", "queues/default/async/waits?status=waiting", "queues/default/async/fails?status=failed", "actions/retry?app=default",
 		"releases", "tables", "buckets", "domains", "secrets", "nodes", "activity", "usage",
 	}
 	table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)

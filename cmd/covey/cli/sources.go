@@ -216,7 +216,8 @@ func (g sourceCommands) showCommand() *cobra.Command {
 func backlogRows(t *table, b *wire.Backlog, kind, name string) {
 	for _, q := range b.Queues {
 		if q.Kind == kind && q.Name == name {
-			t.row("waiting", fmt.Sprintf("%d, %d delayed, %d in flight", q.Ready, q.Delayed, q.Leased))
+			t.row("waiting", waitingIn(q))
+			t.row("running", q.Leased)
 			t.row("dead letters", q.Dead)
 			t.row("size", size(q.Bytes))
 		}

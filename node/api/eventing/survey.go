@@ -88,22 +88,24 @@ func (s *Messages) survey(c *rest.Request, in wire.SurveyQuery) error {
 	if err != nil {
 		return err
 	}
-	found, err := s.Calls.Survey(c.R.Context(), string(rest.AppOf(c.R)), q)
+	ask := s.Calls.Survey
+	if q.Status == wire.InvocationWaiting {
+		ask = s.surveyWaiting
+	}
+	found, err := ask(c.R.Context(), string(rest.AppOf(c.R)), q)
 	if err != nil {
 		return err
 	}
-	out := wire.Survey{Counting: found.GetCounting(), Counts: map[string]uint64{}, DeadLetters: found.GetLetters(), OtherCauses: found.GetOtherCauses(), Items: []wire.SurveyItem{}}
-	for stage, n := range found.GetCounts() {
-		if stage := eventspb.Stage(stage); stage != eventspb.Stage_STAGE_UNSPECIFIED {
-			out.Counts[strings.ToLower(strings.TrimPrefix(stage.String(), "STAGE_"))] = n
-		}
-	}
+	out := wire.Survey{Counting: found.GetCounting(), DeadLetters: found.GetLetters(), OtherCauses: found.GetOtherCauses(), Items: []wire.SurveyItem{}}
+	out.Counts, out.Waiting = countsOf(found.GetCounts())
 	for _, cause := range found.GetCauses() {
 		out.Causes = append(out.Causes, wire.Cause{Cause: cause.GetCause(), Count: cause.GetCount(), DeadLetters: cause.GetLetters()})
 	}
 	for _, call := range found.Calls {
+		status := submission.Status(rest.AppOf(c.R), call.Status)
 		item := wire.SurveyItem{
-			ID: call.ID, Function: call.Function, Status: call.Stage(), Seq: call.Seq, Group: call.Group, Priority: call.Priority, Attempts: call.Attempts,
+			Status: status.Status, WaitReason: status.WaitReason, Cancelling: status.Cancelling,
+			ID: call.ID, Function: call.Function, Seq: call.Seq, Group: call.Group, Priority: call.Priority, Attempts: call.Attempts,
 			Reason: call.Reason, Accepted: call.Accepted, Next: call.Next, Finished: call.Finished, Took: wire.Duration(call.Took),
 		}
 		if call.Queue != "" {
@@ -116,6 +118,57 @@ func (s *Messages) survey(c *rest.Request, in wire.SurveyQuery) error {
 		out.Previous, out.Next = neighbours(in.After, in.Before, found.Calls[0].Place, found.Calls[n-1].Place, found.GetMore())
 	}
 	return c.Reply(http.StatusOK, out)
+}
+
+// countsOf converts counts by stage to counts by state, and to those of the waiting calls by stage.
+func countsOf(byStage []uint64) (states, waiting map[string]uint64) {
+	states, waiting = map[string]uint64{}, map[string]uint64{}
+	for stage, n := range byStage {
+		switch name := strings.ToLower(strings.TrimPrefix(eventspb.Stage(stage).String(), "STAGE_")); name {
+		case "unspecified":
+		case async.StageReady, async.StageDelayed, async.StageRetrying:
+			waiting[name] = n
+			states[wire.InvocationWaiting] += n
+		default:
+			states[name] = n
+		}
+	}
+	return states, waiting
+}
+
+// surveyWaiting merges the pages of the three stages in which a call waits, because the events leader lists one stage at a time.
+func (s *Messages) surveyWaiting(ctx context.Context, app string, q async.SurveyQuery) (async.Survey, error) {
+	order := func(a, b async.Surveyed) int {
+		if q.Backward {
+			a, b = b, a
+		}
+		return cmp.Or(cmp.Compare(a.Queue, b.Queue), cmp.Compare(a.Seq, b.Seq))
+	}
+	var merged async.Survey
+	var ends []async.Surveyed // the last call of each page that has more behind it
+	for _, q.Status = range []string{async.StageRetrying, async.StageDelayed, async.StageReady} {
+		page, err := s.Calls.Survey(ctx, app, q)
+		if err != nil || page.GetCounting() || q.ID != "" {
+			return page, err
+		}
+		if page.GetMore() && len(page.Calls) > 0 {
+			ends = append(ends, slices.MaxFunc(page.Calls, order))
+		}
+		merged = async.Survey{SurveyResponse: page.SurveyResponse, Calls: append(merged.Calls, page.Calls...)}
+	}
+	slices.SortFunc(merged.Calls, order)
+	// A call that has changed its stage meanwhile is on two pages.
+	merged.Calls = slices.CompactFunc(merged.Calls, func(a, b async.Surveyed) bool { return order(a, b) == 0 })
+	if len(ends) > 0 { // beyond the first of them, the list would lack calls
+		end := slices.MinFunc(ends, order)
+		merged.Calls = slices.DeleteFunc(merged.Calls, func(c async.Surveyed) bool { return order(c, end) > 0 })
+	}
+	merged.More = len(ends) > 0 || len(merged.Calls) > q.Limit
+	merged.Calls = merged.Calls[:min(len(merged.Calls), q.Limit)]
+	if q.Backward {
+		slices.Reverse(merged.Calls)
+	}
+	return merged, nil
 }
 
 // surveyGroups serves POST …/survey/groups.

@@ -4,7 +4,7 @@ import "time"
 
 // SurveyQuery selects what a [Survey] counts and lists.
 type SurveyQuery struct {
-	// Selector selects the calls to count. Its status only chooses those to list, and cannot be "waiting".
+	// Selector selects the calls to count. Its status only chooses those to list.
 	// With an ID, the survey has just that call, if it exists, and no counts.
 	Selector Selector `json:"selector,omitzero"`
 	// Queue is KIND/NAME, as in a [QueueStatus]. It selects that queue's messages instead of the app's calls.
@@ -20,11 +20,13 @@ type SurveyQuery struct {
 type Survey struct {
 	// Counting means that the leader is still reading the calls for the first time. The other fields are then empty; ask again.
 	Counting bool `json:"counting,omitempty"`
-	// Counts has the numbers of ready, delayed, running, retrying, failed, succeeded and cancelled ones. Ended calls count while their results are kept.
+	// Counts has the numbers of waiting, running, succeeded, failed and cancelled ones. Ended calls count while their results are kept.
 	Counts map[string]uint64 `json:"counts"`
+	// Waiting divides the waiting ones into those that are ready, delayed and retrying.
+	Waiting map[string]uint64 `json:"waiting"`
 	// DeadLetters is how many of the failed ones can be redriven.
 	DeadLetters uint64 `json:"dead_letters"`
-	// Causes has the 20 most frequent causes, if the status is failed or retrying. It ignores the selector's cause.
+	// Causes has the 20 most frequent causes, if the selector chooses the failed or the retrying ones. It ignores the selector's cause.
 	Causes []Cause `json:"causes,omitempty"`
 	// OtherCauses is how many have a cause that is not among those.
 	OtherCauses uint64 `json:"other_causes,omitempty"`
@@ -34,6 +36,9 @@ type Survey struct {
 	Previous string `json:"previous,omitempty"`
 	Next     string `json:"next,omitempty"`
 }
+
+// Count returns how many a selector's status chooses.
+func (s Survey) Count(status string) uint64 { return s.Counts[status] + s.Waiting[status] }
 
 // Cause counts the failures whose errors begin with the same line, apart from the words with digits.
 type Cause struct {
@@ -48,7 +53,10 @@ type SurveyItem struct {
 	ID string `json:"id"`
 	// Function is empty if no function consumes the queue.
 	Function string `json:"function,omitempty"`
-	Status   string `json:"status" enum:"ready,delayed,running,retrying,failed,succeeded,cancelled"`
+	Status   string `json:"status" enum:"waiting,running,succeeded,failed,cancelled"`
+	// WaitReason and Cancelling are as in an [Invocation].
+	WaitReason string `json:"wait_reason,omitempty" enum:"delayed,retrying"`
+	Cancelling bool   `json:"cancelling,omitempty"`
 	// Queue, as KIND/NAME, and Seq locate its message, while that exists.
 	Queue    string `json:"queue,omitempty"`
 	Seq      uint64 `json:"seq,omitempty"`
@@ -104,8 +112,8 @@ type FailedAttempt struct {
 // Depth describes a queue during one minute. Each figure is the highest of its samples.
 type Depth struct {
 	Start time.Time `json:"start"`
-	// Waiting counts the messages that are ready, delayed or running.
-	Waiting uint64 `json:"waiting"`
+	// Unfinished counts the messages that are waiting or running.
+	Unfinished uint64 `json:"unfinished"`
 	// Oldest is the age of the oldest of those.
 	Oldest Duration `json:"oldest_ms"`
 }

@@ -123,7 +123,7 @@ func message(r *request) (*page, error) {
 		return nil, err
 	}
 	d := &callData{App: app, Message: m, SurveyItem: wire.SurveyItem{
-		ID: m.ID, Status: m.State, Queue: kind + "/" + name, Seq: m.Seq, Group: m.Group, Priority: m.Priority, Attempts: m.Attempt, Reason: m.Reason, Accepted: m.Time, Next: m.NotBefore,
+		ID: m.ID, Status: wire.InvocationWaiting, Queue: kind + "/" + name, Seq: m.Seq, Group: m.Group, Priority: m.Priority, Attempts: m.Attempt, Reason: m.Reason, Accepted: m.Time, Next: m.NotBefore,
 	}}
 	list := "queue peek"
 	switch m.State {
@@ -131,11 +131,14 @@ func message(r *request) (*page, error) {
 		d.Status, list = "failed", "dlq list"
 	case "leased":
 		d.Status = "running"
+	case "delayed":
+		d.Attempts--
+		d.WaitReason = wire.WaitDelayed
+		if m.Reason != "" {
+			d.WaitReason = wire.WaitRetrying
+		}
 	default:
 		d.Attempts--
-		if m.State == "delayed" && m.Reason != "" {
-			d.Status = "retrying"
-		}
 	}
 	siblings := work{App: app, Params: params{"status": {d.Status}}, scopes: r.scopes, back: d.QueueLink()}
 	siblings.Query = wire.SurveyQuery{Queue: d.Queue, Selector: wire.Selector{Status: d.Status}}
@@ -158,15 +161,19 @@ func (d *callData) page(r *request, noun string) *page {
 	r.logs(&d.Logs, wire.LogQuery{App: d.App, Function: d.Function, RequestID: d.RequestID(), Tail: shownLines})
 	r.loading.Wait()
 	subject := fmt.Sprintf("This %s of %s", noun, cmp.Or(d.Function, d.Queue))
-	p := &page{template: "call", Data: d, Title: fmt.Sprintf("%s is %s.", subject, stageLabel(d.Status))}
-	switch d.Status {
-	case "failed":
+	p := &page{template: "call", Data: d, Title: fmt.Sprintf("%s is %s.", subject, d.Status)}
+	switch {
+	case d.Status == "failed":
 		p.Title, p.Tone = fmt.Sprintf("%s failed after %s.", subject, plural(d.Attempts, "attempt")), "bad"
-	case "retrying":
-		p.Title, p.Tone = fmt.Sprintf("%s is retrying after %s.", subject, plural(d.Attempts, "attempt")), "warn"
-	case "succeeded":
+	case d.WaitReason == wire.WaitRetrying:
+		p.Title, p.Tone = fmt.Sprintf("%s is waiting for a retry after %s.", subject, plural(d.Attempts, "attempt")), "warn"
+	case d.WaitReason == wire.WaitDelayed:
+		p.Title = subject + " is waiting, because its sender has delayed it."
+	case d.Cancelling:
+		p.Title = subject + " is running, and ends as cancelled once its handler has stopped."
+	case d.Status == "succeeded":
 		p.Title = subject + " succeeded."
-	case "cancelled":
+	case d.Status == "cancelled":
 		p.Title = subject + " was cancelled."
 	}
 	return p

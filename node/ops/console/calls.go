@@ -11,11 +11,11 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// stages lists the statuses of a survey in the order of a call's life. A queue's messages have only the first five.
-var stages = []string{"ready", "delayed", "running", "retrying", "failed", "succeeded", "cancelled"}
+// states lists those of a call in the order of its life. A queue's messages have only the first three.
+var states = []string{"waiting", "running", "failed", "succeeded", "cancelled"}
 
-// stageLabel returns what the pages call a status.
-func stageLabel(status string) string { return strings.Replace(status, "ready", "waiting", 1) }
+// waitFilters lists the statuses of a selector that narrow the waiting calls.
+var waitFilters = []string{"ready", "delayed", "retrying"}
 
 // work is a survey of an app's calls or of one queue, as a page lists it.
 type work struct {
@@ -49,9 +49,6 @@ func (r *request) loadWork(w *work, app, queue string) (redirect *page, _ error)
 	if err != nil {
 		return nil, err
 	}
-	if sel.Status == wire.InvocationWaiting { // as the pages call it
-		sel.Status = "ready"
-	}
 	*w = work{App: app, Params: r.params, scopes: r.scopes, drawn: stamp(r.now.Truncate(time.Millisecond).Add(time.Millisecond)), back: r.URL.EscapedPath() + r.params.With()}
 	w.Query = wire.SurveyQuery{Selector: sel, Queue: queue}
 	fetch := func(ctx context.Context) (wire.Survey, error) { return value(r.api.Survey(ctx, app, w.Query)) }
@@ -62,8 +59,8 @@ func (r *request) loadWork(w *work, app, queue string) (redirect *page, _ error)
 	}
 	load(r, &w.Survey, fetch) // after an error, the next page shows it
 	r.loading.Wait()
-	urgent := []string{"failed", "retrying", "ready", "running", "delayed", "succeeded", "ready"}
-	for len(urgent) > 1 && w.Survey.V.Counts[urgent[0]] == 0 {
+	urgent := []string{"failed", "retrying", "waiting", "running", "succeeded", "waiting"}
+	for len(urgent) > 1 && w.Survey.V.Count(urgent[0]) == 0 {
 		urgent = urgent[1:]
 	}
 	return &page{location: r.URL.EscapedPath() + r.params.With("status", urgent[0], "done", r.params.Get("done"))}, nil
@@ -78,16 +75,24 @@ func (w *work) finish() error {
 	return nil
 }
 
-// Stages returns the tabs.
-func (w *work) Stages() []string {
+// States returns the tabs.
+func (w *work) States() []string {
 	if w.Query.Queue != "" {
-		return stages[:5]
+		return states[:3]
 	}
-	return stages
+	return states
 }
 
-// Status returns the listed status.
+// Status returns the selector's status, which is a state or one of waitFilters.
 func (w *work) Status() string { return w.Query.Selector.Status }
+
+// State returns the state of the listed calls.
+func (w *work) State() string {
+	if slices.Contains(waitFilters, w.Status()) {
+		return wire.InvocationWaiting
+	}
+	return w.Status()
+}
 
 // Noun returns what the page lists.
 func (w *work) Noun() string {
@@ -142,7 +147,7 @@ func (w *work) buttons(suffix string, letters bool, changes ...string) (all []bu
 
 // Buttons returns the actions on all that the page selects.
 func (w *work) Buttons() []button {
-	if w.Survey.V.Counts[w.Status()] == 0 {
+	if w.Survey.V.Count(w.Status()) == 0 {
 		return nil
 	}
 	all := w.buttons(" all", w.Survey.V.DeadLetters > 0)
@@ -162,6 +167,9 @@ func (w *work) CauseButtons(c wire.Cause) []button {
 
 // ItemButtons returns the actions on one call or message.
 func (w *work) ItemButtons(item wire.SurveyItem) []button {
+	if item.Cancelling {
+		return nil
+	}
 	return w.buttons("", item.Queue != "", "id", item.ID, "queue", item.Queue, "seq", fmt.Sprint(item.Seq))
 }
 
@@ -175,23 +183,29 @@ func (w *work) Link(item wire.SurveyItem) string {
 
 // headline sums up the counts.
 func (w *work) headline() (title, tone string) {
-	n := w.Survey.V.Counts
+	found := w.Survey.V
 	switch {
 	case w.Survey.Err != nil:
 		return "The " + w.Noun() + "s cannot be counted.", "bad"
-	case w.Survey.V.Counting:
+	case found.Counting:
 		return "Counting the " + w.Noun() + "s…", ""
-	case n["failed"]+n["retrying"] > 0:
+	case found.Count("failed")+found.Count("retrying") > 0:
 		tone = "warn"
 	}
-	var parts []string
-	for _, status := range stages[:5] {
-		if n[status] > 0 {
-			parts = append(parts, number(n[status])+" "+stageLabel(status))
+	counted := func(statuses ...string) (parts []string) {
+		for _, status := range statuses {
+			if n := found.Count(status); n > 0 {
+				parts = append(parts, number(n)+" "+status)
+			}
 		}
+		return parts
 	}
+	parts := counted(states[:3]...)
 	if len(parts) == 0 {
 		return "No " + w.Noun() + " is waiting, running or failed.", ""
+	}
+	if reasons := counted(wire.WaitDelayed, wire.WaitRetrying); len(reasons) > 0 {
+		parts[0] += " (" + strings.Join(reasons, ", ") + ")"
 	}
 	return strings.Join(parts, ", ") + ".", tone
 }
@@ -256,7 +270,7 @@ func calls(r *request) (*page, error) {
 	if ofMap {
 		function = d.Groups.V[0].Map.Function
 	}
-	noneWaits := !d.Work.Survey.V.Counting && d.Work.Survey.V.Counts["ready"] == 0
+	noneWaits := !d.Work.Survey.V.Counting && d.Work.Survey.V.Count("ready") == 0
 	d.Held.V = first(slices.DeleteFunc(d.Held.V, func(q queueRow) bool {
 		unrelated := q.Kind != "async" || noneWaits || function != "" && q.Name != function
 		return unrelated || q.Ready == 0 || q.Remedy() == ""

@@ -18,7 +18,7 @@ func formats(s Scopes) template.FuncMap {
 	return template.FuncMap{
 		"number": number, "duration": duration, "bytes": size, "percent": percent, "plural": plural, "link": link, "to": to, "action": s.actionLink,
 		"join": strings.Join, "trimPrefix": strings.TrimPrefix, "reason": reason, "sentence": sentence, "tone": statusTone,
-		"firstLine": firstLine, "clip": clip, "excerpt": excerpt, "name": visible, "stage": stageLabel, "stamp": stamp, "share": share, "live": liveAlias, "isPage": isPage,
+		"firstLine": firstLine, "clip": clip, "excerpt": excerpt, "name": visible, "stamp": stamp, "share": share, "live": liveAlias, "isPage": isPage,
 		"cause":  func(text string) string { return strings.TrimPrefix(text, "function: ") },
 		"pieces": func(text string) []string { return strings.Split(text, "`") },
 		"words":  func(command any) []string { return strings.Split(fmt.Sprint(command), " ") },

@@ -28,6 +28,9 @@ type queueRow struct {
 // Path returns KIND/NAME.
 func (q queueRow) Path() string { return q.Kind + "/" + q.Name }
 
+// Waiting counts its waiting messages, whether or not they are due.
+func (q queueRow) Waiting() uint64 { return q.Ready + q.Delayed }
+
 // failures says what its dead letters mean.
 func (q queueRow) failures() string {
 	if q.Kind == "run" {
@@ -85,7 +88,7 @@ func (r *request) queues(ctx context.Context, apps []string) ([]queueRow, error)
 	err := loading.Wait()
 	all := slices.Concat(byApp...)
 	slices.SortStableFunc(all, func(a, b queueRow) int {
-		return cmp.Or(cmp.Compare(b.Dead, a.Dead), cmp.Compare(b.Ready+b.Delayed, a.Ready+a.Delayed))
+		return cmp.Or(cmp.Compare(b.Dead, a.Dead), cmp.Compare(b.Waiting(), a.Waiting()))
 	})
 	return all, err
 }
@@ -165,16 +168,16 @@ func queues(r *request) (*page, error) {
 	var dead, waiting, delayed uint64
 	for _, q := range d.Rows.V {
 		dead += q.Dead
-		waiting += q.Ready
+		waiting += q.Waiting()
 		delayed += q.Delayed
 	}
 	d.Rows.V, d.Pager = pageOf(r.params, d.Rows.V)
 	p := &page{template: "queues", Section: "Queues", Command: covey("queue backlog").inEach(apps), Data: &d}
 	later := ""
 	if delayed > 0 {
-		later = fmt.Sprintf(" %s delayed or retrying,", number(delayed))
+		later = fmt.Sprintf(" (%s delayed or retrying)", number(delayed))
 	}
-	p.Title = fmt.Sprintf("%s waiting,%s and %s.", plural(waiting, "message"), later, plural(dead, "dead letter"))
+	p.Title = fmt.Sprintf("%s waiting%s, and %s.", plural(waiting, "message"), later, plural(dead, "dead letter"))
 	if d.Rows.Err != nil {
 		p.Title, p.Tone = "The queues are unavailable.", "bad"
 	} else if dead > 0 {
@@ -194,18 +197,18 @@ type queueData struct {
 // Charts returns those of the queue's length and of its oldest message. The last step includes the present.
 func (d *queueData) Charts() []chart {
 	q, t := d.Queue.V, &d.Period
-	present := wire.Depth{Start: t.now, Waiting: q.Ready + q.Delayed + q.Leased}
+	present := wire.Depth{Start: t.now, Unfinished: q.Waiting() + q.Leased}
 	if !q.Oldest.IsZero() {
 		present.Oldest = wire.Duration(max(t.now.Sub(q.Oldest), time.Millisecond))
 	}
-	waiting, oldest := make([]uint64, len(t.starts())), make([]float64, len(t.starts()))
+	lengths, oldest := make([]uint64, len(t.starts())), make([]float64, len(t.starts()))
 	for _, depth := range append(d.Depths.V, present) {
-		if i := int(depth.Start.Sub(t.query.Since) / t.query.Step); !depth.Start.Before(t.query.Since) && i < len(waiting) {
-			waiting[i], oldest[i] = max(waiting[i], depth.Waiting), max(oldest[i], depth.Oldest.Seconds())
+		if i := int(depth.Start.Sub(t.query.Since) / t.query.Step); !depth.Start.Before(t.query.Since) && i < len(lengths) {
+			lengths[i], oldest[i] = max(lengths[i], depth.Unfinished), max(oldest[i], depth.Oldest.Seconds())
 		}
 	}
 	return []chart{
-		{"Waiting", number(present.Waiting) + " now", t.draw("count", []string{"messages"}, waiting)},
+		{"Unfinished", number(present.Unfinished) + " now", t.draw("count", []string{"messages"}, lengths)},
 		{"Oldest", duration(present.Oldest), t.draw("age", []string{"age"}, oldest)},
 	}
 }

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -80,7 +81,7 @@ func planRetry(r *request) (*dialog, error) {
 			return nil, err
 		}
 		if call.Status != "failed" || call.Queue == "" || call.Seq != r.params.number("seq") {
-			return nil, stale("the call has been retried or discarded; it is %s now", stageLabel(call.Status))
+			return nil, stale("the call has been retried or discarded; it is %s now", call.Status)
 		}
 		d.Question, d.Warning = fmt.Sprintf("Retry the call %s of %s/%s?", id, app, call.Function), r.mapWarning(app, wire.Selector{Function: call.Function, Group: call.Group})
 		sel = wire.Selector{ID: id}
@@ -111,11 +112,14 @@ func planCancel(r *request) (*dialog, error) {
 		if err != nil {
 			return nil, err
 		}
+		if call.Cancelling {
+			return nil, stale("the call has been cancelled, and its handler is stopping")
+		}
 		began := call.Status == "running" && r.params.Get("status") != "running"
 		if began || call.Queue == "" || call.Status == "failed" {
-			return nil, stale("the call's status is %s now", stageLabel(call.Status))
+			return nil, stale("the call's status is %s now", call.Status)
 		}
-		d.Verb, d.Question = "Cancel the call", fmt.Sprintf("Cancel the %s call %s of %s/%s?", stageLabel(call.Status), id, app, call.Function)
+		d.Verb, d.Question = "Cancel the call", fmt.Sprintf("Cancel the %s call %s of %s/%s?", call.Status, id, app, call.Function)
 		d.Command = covey("invocation cancel").flags("app", app).operand(id)
 		d.run = func(ctx context.Context) (string, error) {
 			return "Cancelled 1 call.", r.api.CancelInvocation(ctx, app, id)
@@ -126,12 +130,9 @@ func planCancel(r *request) (*dialog, error) {
 	if err != nil {
 		return nil, err
 	}
-	statuses, which := stages[:4], "unfinished"
-	if sel.Status != "" {
-		statuses, which = []string{sel.Status}, stageLabel(sel.Status)
-	}
+	which := cmp.Or(sel.Status, "unfinished")
 	filters := describe(sel)
-	// The calls that have arrived since the page was drawn stay. Those before can only come and go between stages.
+	// The calls that have arrived since the page was drawn stay. Those before can only come and go between waiting and running.
 	if drawn, _ := r.params.time("drawn"); drawn.IsZero() {
 		return nil, stale("its link has no time")
 	} else if sel.Until.IsZero() || drawn.Before(sel.Until) {
@@ -141,9 +142,9 @@ func planCancel(r *request) (*dialog, error) {
 	if err != nil {
 		return nil, err
 	}
-	var n uint64
-	for _, status := range statuses {
-		n += found.Counts[status]
+	n := found.Count(sel.Status)
+	if sel.Status == "" {
+		n = found.Count("waiting") + found.Count("running")
 	}
 	if n == 0 {
 		return nil, stale("no %s call%s is left from that time", which, filters)
@@ -280,7 +281,7 @@ func planHasten(r *request) (*dialog, error) {
 	if err != nil {
 		return nil, err
 	}
-	n := found.Counts["retrying"]
+	n := found.Count("retrying")
 	if n == 0 {
 		return nil, stale("no message of %s waits for a retry any more", q.path)
 	}
@@ -314,13 +315,13 @@ func planDelete(r *request) (*dialog, error) {
 		if err != nil {
 			return nil, err
 		}
-		n := found.Counts["ready"] + found.Counts["delayed"] + found.Counts["retrying"]
+		n := found.Count("waiting")
 		if n == 0 {
 			return nil, stale("%s has no such message any more", q.path)
 		}
 		in.Group, in.Cause = sel.Group, sel.Cause
 		d.Question = fmt.Sprintf("Delete %s of %s%s in app %s?", plural(n, "message"), q.path, describe(sel), q.app)
-		d.Effect = "These are the waiting, the delayed and the retrying ones. " + d.Effect
+		d.Effect = "These are all that are waiting, for whatever reason. " + d.Effect
 		d.Command = covey("queue purge", q.path).flags("app", q.app, "group", in.Group, "cause", in.Cause)
 		d.affecting(n)
 	}

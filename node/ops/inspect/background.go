@@ -83,7 +83,7 @@ func addDepth(all []wire.Depth, d wire.Depth) []wire.Depth {
 		return append(all, d)
 	}
 	last := &all[len(all)-1]
-	last.Waiting, last.Oldest = max(last.Waiting, d.Waiting), max(last.Oldest, d.Oldest)
+	last.Unfinished, last.Oldest = max(last.Unfinished, d.Unfinished), max(last.Oldest, d.Oldest)
 	return all
 }
 
@@ -105,7 +105,7 @@ func (s *depthSamples) add(queues []*eventspb.QueueInfo, now time.Time) {
 			if oldest := q.GetOldestUnixMs(); oldest != 0 { // a lag has no age
 				age = max(now.Sub(time.UnixMilli(oldest)), 0)
 			}
-			s.byQueue[q.GetQueue()] = addDepth(s.byQueue[q.GetQueue()], wire.Depth{Start: now.UTC().Truncate(time.Minute), Waiting: n, Oldest: wire.Duration(age)})
+			s.byQueue[q.GetQueue()] = addDepth(s.byQueue[q.GetQueue()], wire.Depth{Start: now.UTC().Truncate(time.Minute), Unfinished: n, Oldest: wire.Duration(age)})
 		}
 	}
 	share := maxDepths / max(len(s.byQueue), 1)

@@ -17,7 +17,7 @@ func TestDepthsKeepThePeakOfEachMinuteForADay(t *testing.T) {
 		s.add([]*eventspb.QueueInfo{{Queue: "q", Ready: ready, OldestUnixMs: start.UnixMilli()}}, start.Add(time.Duration(i)*20*time.Second))
 	}
 	got := s.of("q")
-	if len(got) != 2 || got[0].Waiting != 9 || got[0].Oldest != wire.Duration(40*time.Second) || got[1].Waiting != 2 {
+	if len(got) != 2 || got[0].Unfinished != 9 || got[0].Oldest != wire.Duration(40*time.Second) || got[1].Unfinished != 2 {
 		t.Errorf("got %+v", got)
 	}
 	if s.add(nil, start.Add(history.Retention+time.Hour)); len(s.byQueue) != 0 {

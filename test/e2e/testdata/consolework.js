@@ -168,9 +168,15 @@ const scenes = {
 		await see('h1', '1 running');
 		await submit('slow', 'wait', range(6).map(() => ({ hold: 500 })), { group: 'acme' });
 		await submit('slow', 'later', [{}, {}], { delay_ms: 365 * 86_400_000 });
-		await see('h1', '6 waiting, 2 delayed, 1 running, 1 retrying.');
+		await see('h1', '9 waiting (2 delayed, 1 retrying), 1 running.');
+		await see('.tabs', /^\s*waiting 9\s*running 1\s*failed 0\s*succeeded 0\s*cancelled 0\s*$/);
 		await see('.notice', /held back.*maxConcurrency/s);
 		await look('calls-retrying');
+		await follow(link('all'));
+		await see('#list tbody', /again-000.*retrying.*wait-000.*now.*wait-005.*later-000.*delayed.*later-001/s);
+		assert.equal((await printed()).match(/ waiting /g).length, 9);
+		await look('calls-waiting');
+		await follow(link('only retrying (1)'));
 		await act(link('Cancel', row('OSError')), /^Cancel 1 retrying call of slow with the cause/, 'Cancelled 1 call.');
 
 		// A refresh keeps the focus and a typed filter, and the page says when it holds back.
@@ -183,9 +189,9 @@ const scenes = {
 		assert.equal(await page.getByLabel('Error type').inputValue(), 'typed');
 		assert.equal(await page.evaluate(() => document.activeElement.textContent), 'All groups and maps');
 
-		await follow(page.getByRole('link', { name: /^delayed/ }));
+		await follow(link('only delayed (3)'));
 		await see('#list tbody', String(new Date(Date.now() + 365 * 86_400_000).getFullYear()));
-		await act(link('Cancel', row('more-000')), 'Cancel the delayed call more-000 of shop/slow?', 'Cancelled 1 call.');
+		await act(link('Cancel', row('more-000')), 'Cancel the waiting call more-000 of shop/slow?', 'Cancelled 1 call.');
 		await open('groups?app=shop&prefix=ac');
 		await look('groups');
 		assert.match(await printed(), /6/);
@@ -207,7 +213,7 @@ const scenes = {
 		const first = await page.request.get(`${origin}/console/actions/cancel?app=shop&group=many&drawn=2999-01-01T00:00`);
 		assert.match(await first.text(), /Counting what this would affect/);
 		assert.equal(first.headers().refresh, '1');
-		await open('calls?app=shop&function=later&status=ready');
+		await open('calls?app=shop&function=later&status=waiting');
 		await see('h1', '12,500 waiting');
 		await page.goto(first.url());
 		await see('h1', 'Cancel 12,500 unfinished calls');
@@ -258,12 +264,12 @@ const scenes = {
 		assert.match(await printed(), /orders/);
 		await look('queues');
 		await follow(link('queue/orders'));
-		await see('#total-Waiting', '4 now');
+		await see('#total-Unfinished', '4 now');
 		await look('queue-paused');
 		await act(link('Delete', page.locator('#list tbody tr').last()), /^Delete the message \S+ of queue\/orders/, 'Deleted 1 message.');
 		await act(link('Resume'), 'Resume the trigger shop/packing?', 'is active');
-		await see('h1', /^3 retrying\.$/);
-		await follow(page.getByRole('link', { name: /^retrying/ }));
+		await see('h1', /^3 waiting \(3 retrying\)\.$/);
+		await follow(link('only retrying (3)'));
 		await act(link('Retry the queue now'), 'Retry 3 messages of queue/orders in app shop now?', 'Made 3 messages due.');
 		await see('h1', /^3 failed\.$/);
 		await follow(page.getByRole('link', { name: /^failed/ }));
