@@ -12,7 +12,7 @@ func Limits(l *clusterpb.Limits) setting.List {
 		{Name: "maxMemory", Value: (*setting.Bytes)(&l.MemoryBytes), Help: "largest memory limit that a function may have"},
 		{Name: "maxTimeout", Value: (*setting.Millis)(&l.TimeoutMs), Help: "longest timeout that a function may request"},
 		{Name: "maxPayload", Value: (*setting.Bytes)(&l.BodyBytes), Help: "largest request body of a call"},
-		{Name: "maxStorage", Value: (*setting.Bytes)(&l.StorageBytes), Help: "storage quota for code, objects, queues, streams and tables"},
+		{Name: "maxStorage", Value: (*setting.Bytes)(&l.StorageBytes), Help: "storage quota for code, objects, queues, results, streams and tables"},
 		{Name: "maxState", Value: (*setting.Bytes)(&l.StateBytes), Help: "quota for the definitions of functions, triggers, releases and other resources (default 32MiB)"},
 		{Name: "maxConcurrency", Value: &l.MaxConcurrency, Help: "maximum number of calls that each node accepts at a time"},
 		{Name: "maxExecutions", Value: &l.Executions, Help: "maximum number of open durable executions (default 1000000)"},

@@ -65,6 +65,7 @@ func (g appCommands) show(cmd *cobra.Command, c *client.Client, args []string) e
 		t.row("  code", size(s.CodeBytes))
 		t.row("  objects", size(s.ObjectBytes))
 		t.row("  queues", size(s.QueueBytes))
+		t.row("  results", size(s.ResultBytes))
 		t.row("  streams", size(s.StreamBytes))
 		t.row("  tables", size(s.TableBytes))
 	}

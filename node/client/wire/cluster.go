@@ -381,6 +381,8 @@ type Storage struct {
 	QueueBytes  uint64 `json:"queue_bytes"`
 	StreamBytes uint64 `json:"stream_bytes"`
 	TableBytes  uint64 `json:"table_bytes"`
+	// ResultBytes counts the results and the progress of asynchronous calls.
+	ResultBytes uint64 `json:"result_bytes"`
 }
 
 // NetworkRules govern the network lists of an app's functions, or of all functions. An empty

@@ -8,6 +8,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/node/ops/quota"
 )
 
 const (
@@ -19,16 +20,26 @@ const (
 	storageTimeout = 2 * time.Second
 )
 
-// stored returns the bytes of each account.
-func (in *Inspector) stored(ctx context.Context) map[string]uint64 {
+// stored returns what each account stores. Only those that are nearly full have more than UsedBytes.
+func (in *Inspector) stored(ctx context.Context) map[string]wire.Storage {
 	ctx, cancel := context.WithTimeout(ctx, storageTimeout)
 	defer cancel()
-	stored, _ := in.cfg.Quotas.Stored(ctx) // the cause has an alert of its own
+	totals, _ := in.cfg.Quotas.Stored(ctx) // the cause has an alert of its own
+	stored := map[string]wire.Storage{}
+	for account, used := range totals {
+		stored[account] = wire.Storage{UsedBytes: used}
+		if 100*used/in.cfg.Quotas.Limit(account) < fullPercent {
+			continue
+		}
+		if usage, err := in.cfg.Quotas.Usage(ctx, account); err == nil { // the alert is right without the details
+			stored[account] = *usage
+		}
+	}
 	return stored
 }
 
 // fullAccounts warns of the apps and patterns that have nearly used up a quota.
-func (in *Inspector) fullAccounts(stored map[string]uint64, streams []*eventspb.StreamInfo) (alerts []wire.Alert) {
+func (in *Inspector) fullAccounts(stored map[string]wire.Storage, streams []*eventspb.StreamInfo) (alerts []wire.Alert) {
 	view := in.cluster.View()
 	if used, limit := view.ClusterState(); 100*used/limit >= fullPercent {
 		alerts = append(alerts, wire.Alert{
@@ -37,8 +48,8 @@ func (in *Inspector) fullAccounts(stored map[string]uint64, streams []*eventspb.
 		})
 	}
 	for _, app := range view.AllApps() {
-		warn := func(what, effect string, used, quota uint64) {
-			if percent := 100 * used / quota; percent >= fullPercent && len(alerts) < maxFull {
+		warn := func(what, effect string, used, limit uint64) {
+			if percent := 100 * used / limit; percent >= fullPercent && len(alerts) < maxFull {
 				raise := fmt.Sprintf("run `covey app limits '%s' --max-%s SIZE`", app.Name, what)
 				remedy := fmt.Sprintf("see `covey app show '%s'`; delete what it does not need, or %s", app.Name, raise)
 				if what == "storage" {
@@ -46,7 +57,7 @@ func (in *Inspector) fullAccounts(stored map[string]uint64, streams []*eventspb.
 						remedy = fmt.Sprintf("%s, because deleting from a Worker's D1, KV or Durable Objects frees no space, and fails at the quota; "+
 							"for other data that you could delete, see `covey app show '%s'`", raise, app.Name)
 					}
-					remedy += retentionRemedy(view, streams, app.Name)
+					remedy = quota.ResultRemedy(string(app.Name), stored[string(app.Name)].ResultBytes, used) + remedy + retentionRemedy(view, streams, app.Name)
 				}
 				alerts = append(alerts, wire.Alert{
 					Severity: wire.Warning, Text: fmt.Sprintf("app %s uses %d%% of its %s quota, beyond which %s", app.Name, percent, what, effect),
@@ -55,7 +66,7 @@ func (in *Inspector) fullAccounts(stored map[string]uint64, streams []*eventspb.
 			}
 		}
 		if name := string(app.Name); view.Account(app.Name) == app.Name {
-			warn("storage", "writes fail and accepted work may wait", stored[name], in.cfg.Quotas.Limit(name))
+			warn("storage", "writes fail and accepted work may wait", stored[name].UsedBytes, in.cfg.Quotas.Limit(name))
 			warn("state", "deploys fail", view.StateBytes(app.Name), view.StateQuota(app.Name))
 		}
 	}

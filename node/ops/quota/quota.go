@@ -1,4 +1,4 @@
-// Package quota limits the bytes that each app stores: code, objects, messages, stream
+// Package quota limits the bytes that each app stores: code, objects, messages, results, stream
 // records and table items. Replicas are not counted. The apps under a pattern such as "pr-*"
 // share one account.
 //
@@ -86,6 +86,7 @@ type Quotas struct {
 // account estimates an app's usage as stored + (finished - counted) + pending.
 type account struct {
 	stored   uint64    // the last measurement
+	results  uint64    // the part of it that the results of calls take
 	measured time.Time // when it began
 	finished uint64    // all bytes of this node's finished writes
 	counted  uint64    // the value of finished when the measurement began
@@ -139,8 +140,8 @@ func (a *account) check(app, keyspace string, n, limit, extra uint64) error {
 		if used/2 > limit && used > minOverdraft {
 			cause = events.ErrOverdrawn
 		}
-		return fmt.Errorf("%w: app %s uses %d of %d bytes and needs %d more; delete data, shorten the retention that `covey status` names, or run `covey app limits '%[2]s' --max-storage SIZE`",
-			cause, app, used, limit, n)
+		return fmt.Errorf("%w: app %s uses %d of %d bytes and needs %d more; %sdelete data, shorten the retention that `covey status` names, or run `covey app limits '%[2]s' --max-storage SIZE`",
+			cause, app, used, limit, n, ResultRemedy(app, a.results, used))
 	}
 	if len(a.uploads) >= maxUploads && events.HoldsParts(keyspace) && !a.uploads[keyspace] {
 		return fmt.Errorf("%w: app %s has reached the limit of %d unfinished multipart uploads; complete or abort some", events.ErrQuota, app, maxUploads)
@@ -230,7 +231,7 @@ func (q *Quotas) measure(ctx context.Context, app string, a *account) {
 	counted := a.finished
 	q.mu.Unlock()
 	sizes, err := q.sizes(ctx, app)
-	stored := q.usageOf(app, sizes).UsedBytes
+	usage := q.usageOf(app, sizes)
 	uploads := map[string]bool{}
 	for name := range sizes {
 		if events.HoldsParts(name) {
@@ -240,7 +241,8 @@ func (q *Quotas) measure(ctx context.Context, app string, a *account) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if err == nil {
-		a.stored = stored
+		a.stored = usage.UsedBytes
+		a.results = usage.ResultBytes
 		a.measured = begun
 		a.counted = counted
 		a.uploads = uploads

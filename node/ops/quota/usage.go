@@ -3,10 +3,12 @@ package quota
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -83,9 +85,23 @@ func (q *Quotas) usageOf(app string, sizes map[string]uint64) *wire.Storage {
 			u.TableBytes += size
 		case events.KindTopic, events.KindBus, events.KindStream:
 			u.StreamBytes += size
+		case events.KindResult, events.KindProgress:
+			u.ResultBytes += size
 		default:
 			u.QueueBytes += size
 		}
 	}
 	return u
+}
+
+// ResultRemedy returns the beginning of a remedy for a full account, or "" if results take less than a tenth of what it uses.
+func ResultRemedy(account string, results, used uint64) string {
+	if results == 0 || results < used/10 {
+		return ""
+	}
+	if _, isPattern := state.AppName(account).Prefix(); isPattern {
+		account = "APP"
+	}
+	return fmt.Sprintf("the results of calls take %s: delete them with `covey invocation delete --app %s --status succeeded`, "+
+		"and keep fewer with a shorter `resultRetention` in covey.yaml; otherwise, ", setting.Rounded(int64(results)), account)
 }
