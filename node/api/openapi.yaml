@@ -4321,6 +4321,10 @@ components:
         rate:
           description: 'Maximum calls per second: of events and asynchronous calls in the whole cluster, and of other calls on each node (at most 1000000).'
           type: number
+        result_retention_ms:
+          description: How long the status and the response of a finished asynchronous call or job are kept; by default 24h (at least 1s; at most 24h).
+          minimum: 0
+          type: integer
         runtime: {description: '`runtime` of the function.', type: string}
         scratch_bytes:
           description: Disk space for each instance's temporary files, which otherwise count as its memory (at least 16MiB; at most 1024GiB).
@@ -5103,6 +5107,10 @@ components:
         rate:
           description: 'Maximum calls per second: of events and asynchronous calls in the whole cluster, and of other calls on each node (at most 1000000).'
           type: number
+        result_retention_ms:
+          description: How long the status and the response of a finished asynchronous call or job are kept; by default 24h (at least 1s; at most 24h).
+          minimum: 0
+          type: integer
         runtime: {description: '`runtime` of the function.', type: string}
         scratch_bytes:
           description: Disk space for each instance's temporary files, which otherwise count as its memory (at least 16MiB; at most 1024GiB).
@@ -5172,11 +5180,11 @@ components:
       properties:
         oldest_ms: {description: '`oldest_ms` is the age of the oldest of those.', type: number}
         start: {format: date-time, type: string}
-        waiting:
-          description: '`waiting` counts the messages that are ready, delayed or running.'
+        unfinished:
+          description: '`unfinished` counts the messages that are waiting or running.'
           minimum: 0
           type: integer
-      required: [start, waiting, oldest_ms]
+      required: [start, unfinished, oldest_ms]
       type: object
     Digests:
       description: Digests is a list of blobs.
@@ -5650,6 +5658,10 @@ components:
         rate:
           description: 'Maximum calls per second: of events and asynchronous calls in the whole cluster, and of other calls on each node (at most 1000000).'
           type: number
+        result_retention_ms:
+          description: How long the status and the response of a finished asynchronous call or job are kept; by default 24h (at least 1s; at most 24h).
+          minimum: 0
+          type: integer
         runtime: {description: '`runtime` of the function.', type: string}
         scratch_bytes:
           description: Disk space for each instance's temporary files, which otherwise count as its memory (at least 16MiB; at most 1024GiB).
@@ -5975,6 +5987,10 @@ components:
         rate:
           description: 'Maximum calls per second: of events and asynchronous calls in the whole cluster, and of other calls on each node (at most 1000000).'
           type: number
+        result_retention_ms:
+          description: How long the status and the response of a finished asynchronous call or job are kept; by default 24h (at least 1s; at most 24h).
+          minimum: 0
+          type: integer
         runtime: {description: '`runtime` of the function.', type: string}
         scratch_bytes:
           description: Disk space for each instance's temporary files, which otherwise count as its memory (at least 16MiB; at most 1024GiB).
@@ -6257,7 +6273,7 @@ components:
           minimum: 0
           type: integer
         max_storage_bytes:
-          description: Storage quota for code, objects, queues, streams and tables.
+          description: Storage quota for code, objects, queues, results, streams and tables.
           minimum: 0
           type: integer
         max_timeout_ms: {description: Longest timeout that a function may request., minimum: 0, type: integer}
@@ -7506,10 +7522,22 @@ components:
         object_bytes: {minimum: 0, type: integer}
         queue_bytes: {minimum: 0, type: integer}
         quota_bytes: {minimum: 0, type: integer}
+        result_bytes:
+          description: '`result_bytes` counts the results and the progress of asynchronous calls.'
+          minimum: 0
+          type: integer
         stream_bytes: {minimum: 0, type: integer}
         table_bytes: {minimum: 0, type: integer}
         used_bytes: {minimum: 0, type: integer}
-      required: [quota_bytes, used_bytes, code_bytes, object_bytes, queue_bytes, stream_bytes, table_bytes]
+      required:
+        - quota_bytes
+        - used_bytes
+        - code_bytes
+        - object_bytes
+        - queue_bytes
+        - stream_bytes
+        - table_bytes
+        - result_bytes
       type: object
     StoreStatus:
       description: StoreStatus describes the size of the event store.
@@ -7727,7 +7755,7 @@ components:
       description: Survey counts asynchronous calls or a queue's messages, and lists a page of those with one status.
       properties:
         causes:
-          description: '`causes` has the 20 most frequent causes, if the status is failed or retrying. It ignores the selector''s cause.'
+          description: '`causes` has the 20 most frequent causes, if the selector chooses the failed or the retrying ones. It ignores the selector''s cause.'
           items: {$ref: '#/components/schemas/Cause'}
           type: array
         counting:
@@ -7735,7 +7763,7 @@ components:
           type: boolean
         counts:
           additionalProperties: {minimum: 0, type: integer}
-          description: '`counts` has the numbers of ready, delayed, running, retrying, failed, succeeded and cancelled ones. Ended calls count while their results are kept.'
+          description: '`counts` has the numbers of waiting, running, succeeded, failed and cancelled ones. Ended calls count while their results are kept.'
           type: object
         dead_letters:
           description: '`dead_letters` is how many of the failed ones can be redriven.'
@@ -7751,13 +7779,18 @@ components:
           minimum: 0
           type: integer
         previous: {description: '`previous` and `next` lead to the adjacent pages, if there are any.', type: string}
-      required: [counts, dead_letters, items]
+        waiting:
+          additionalProperties: {minimum: 0, type: integer}
+          description: '`waiting` divides the waiting ones into those that are ready, delayed and retrying.'
+          type: object
+      required: [counts, waiting, dead_letters, items]
       type: object
     SurveyItem:
       description: SurveyItem is a call or a message.
       properties:
         accepted: {format: date-time, type: string}
         attempts: {minimum: 0, type: integer}
+        cancelling: {description: '`wait_reason` and `cancelling` are as in an Invocation.', type: boolean}
         finished:
           description: '`finished` and `took_ms` are set once only its result is left.'
           format: date-time
@@ -7778,8 +7811,12 @@ components:
           description: '`queue`, as KIND/NAME, and `seq` locate its message, while that exists.'
           minimum: 0
           type: integer
-        status: {enum: [ready, delayed, running, retrying, failed, succeeded, cancelled], type: string}
+        status: {enum: [waiting, running, succeeded, failed, cancelled], type: string}
         took_ms: {description: '`finished` and `took_ms` are set once only its result is left.', type: number}
+        wait_reason:
+          description: '`wait_reason` and `cancelling` are as in an Invocation.'
+          enum: [delayed, retrying]
+          type: string
       required: [id, status, attempts, accepted]
       type: object
     SurveyQuery:
@@ -7795,7 +7832,7 @@ components:
           type: string
         selector:
           $ref: '#/components/schemas/Selector'
-          description: '`selector` selects the calls to count. Its status only chooses those to list, and cannot be "waiting". With an ID, the survey has just that call, if it exists, and no counts.'
+          description: '`selector` selects the calls to count. Its status only chooses those to list. With an ID, the survey has just that call, if it exists, and no counts.'
       type: object
     TableStatus:
       description: TableStatus is the state of a typed table's data.

@@ -17,14 +17,28 @@ import (
 
 func (g invocationCommands) command() *cobra.Command {
 	cmd := group("invocation", "List calls, and find why one failed or was slow",
-		g.listCommand(), g.showCommand(), g.statsCommand(), g.countCommand(), g.cancelCommand(), g.redriveCommand())
+		g.listCommand(), g.showCommand(), g.statsCommand(), g.countCommand(), g.cancelCommand(), g.redriveCommand(), g.deleteCommand())
 	cmd.Example = "  covey invocation list hello --failed\n  covey invocation show 01JD3Y3K9V6T5R0ZC8M2B1X4QF"
 	return cmd
 }
 
-// callStatuses lists the states of an asynchronous call.
+// callStatuses lists the states of an asynchronous call, and the words that narrow the waiting ones.
 var callStatuses = []string{
-	wire.InvocationWaiting, wire.InvocationRunning, wire.InvocationSucceeded, wire.InvocationFailed, wire.InvocationCancelled, "ready", "delayed", "retrying",
+	wire.InvocationWaiting, wire.InvocationRunning, wire.InvocationSucceeded, wire.InvocationFailed, wire.InvocationCancelled, "ready", wire.WaitDelayed, wire.WaitRetrying,
+}
+
+// narrowsWaiting ends the help of a --status that accepts waiting.
+const narrowsWaiting = "; ready, delayed and retrying select a part of the waiting ones"
+
+// statusOf returns a call's state, with a note on why it waits or that it is being cancelled.
+func statusOf(in *wire.Invocation) string {
+	switch {
+	case in.Cancelling:
+		return in.Status + " (cancelling)"
+	case in.WaitReason != "":
+		return in.Status + " (" + in.WaitReason + ")"
+	}
+	return in.Status
 }
 
 func (g invocationCommands) listCommand() *cobra.Command {
@@ -37,7 +51,7 @@ func (g invocationCommands) listCommand() *cobra.Command {
 An ID works with covey invocation show and covey logs --request-id.
 
 --failed and --slow cover the last hour, or --since up to a day ago. Similar calls share a row.
---async, --jobs and --running list the asynchronous calls that are unfinished or from the last day.
+--async, --jobs and --running list the asynchronous calls that are unfinished or still have a result.
 So do --group, --error-type, --cause, --until and a --status such as waiting, which also select
 among them.`,
 		Example: `  covey invocation list
@@ -50,7 +64,13 @@ among them.`,
 			if name != "" && sel.Function != "" {
 				return usagef("name the function either as the argument or with --function")
 			}
-			name = cmp.Or(name, sel.Function)
+			if name == "" {
+				var err error
+				if app, err = g.selectedApp(&sel); err != nil {
+					return err
+				}
+				name, _, _ = strings.Cut(sel.Function, ":")
+			}
 			q.Since = sel.Since
 			if slices.Contains(callStatuses, q.Status) {
 				sel.Status = q.Status
@@ -70,7 +90,7 @@ among them.`,
 				return g.listGroups(cmd.Context(), c, wire.HistoryQuery{App: app, Function: name, Since: q.Since}, failed, slow, q.Limit)
 			case queued:
 				return g.listAsync(cmd.Context(), c, wire.InvocationQuery{
-					App: app, Function: name, Group: sel.Group, Status: sel.Status, ErrorType: sel.ErrorType, Cause: sel.Cause, Since: sel.Since, Until: sel.Until,
+					App: app, Function: cmp.Or(sel.Function, name), Group: sel.Group, Status: sel.Status, ErrorType: sel.ErrorType, Cause: sel.Cause, Since: sel.Since, Until: sel.Until,
 					Limit: q.Limit, Jobs: jobs, Running: running,
 				})
 			}
@@ -87,7 +107,7 @@ among them.`,
 	f.BoolVar(&async, "async", false, "list asynchronous calls with their status")
 	f.BoolVar(&jobs, "jobs", false, "list only jobs")
 	f.BoolVar(&running, "running", false, "list only asynchronous calls that are running")
-	f.StringVar(&q.Status, "status", "", "list only calls with this HTTP status, such as 404 or 5xx, or asynchronous ones that are "+strings.Join(callStatuses, ", "))
+	filterFlag(cmd, &q.Status, "status", "list only calls with this HTTP status, such as 404 or 5xx, or asynchronous ones that are waiting, running, succeeded, failed or cancelled"+narrowsWaiting)
 	f.StringVar(&q.Path, "path", "", "list only requests whose path, as the function sees it, has this prefix")
 	return cmd
 }
@@ -119,7 +139,7 @@ func (g invocationCommands) listAsync(ctx context.Context, c *client.Client, q w
 	}
 	t := newTable("ID", "FUNCTION", "STATUS", "ATTEMPTS", "ACCEPTED", "GROUP", "REASON")
 	for _, in := range found.Items {
-		t.row(in.ID, in.Function, in.Status, in.Attempts, in.Accepted, in.Group, in.Reason)
+		t.row(in.ID, in.Function, statusOf(&in), in.Attempts, in.Accepted, in.Group, in.Reason)
 	}
 	if found.More {
 		g.say("more calls exist; use --limit or --since to see them")
@@ -133,7 +153,7 @@ func (g invocationCommands) showCommand() *cobra.Command {
 		Use: "show ID", Short: "Show a call's outcome, where it ran and where its time went",
 		Long: `Show a call's outcome, which nodes it was sent to and why, whether it had a cold start, and how
 long each step took. Nodes keep these records for recent calls only. An asynchronous call also has a
-status and a result, which Covey keeps for a day.
+status and a result, which Covey keeps for its function's resultRetention, by default a day.
 
 The ID is in the response header X-Covey-Request-Id, and in the output of "covey invoke -v".`,
 		Example: `  covey invocation show 01JD3Y3K9V6T5R0ZC8M2B1X4QF
@@ -231,7 +251,7 @@ func (g invocationCommands) showInvocation(in *wire.Invocation) error {
 		function = fmt.Sprintf("%s:%d", function, in.Version)
 	}
 	t.row("function", function)
-	t.row("status", in.Status)
+	t.row("status", statusOf(in))
 	for _, row := range [][2]string{
 		{"progress", string(in.Progress)}, {"replaced by", in.ReplacedBy}, {"group", in.Group}, {"priority", in.Priority}, {"order key", in.OrderKey},
 	} {

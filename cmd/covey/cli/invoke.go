@@ -84,7 +84,7 @@ execution goes on. With --async, Covey prints the execution's name, for "covey e
 	f.BoolVar(&in.async, "async", false, "run the call in the background, and print its ID")
 	f.BoolVar(&in.wait, "wait", false, "wait until the asynchronous call has finished")
 	f.StringVar(&in.options.Key, "idempotency-key", "", "treat calls with this key within ten minutes as one call (with --async)")
-	f.BoolVar(&in.options.Replace, "replace", false, "take the place of the waiting call with the same --idempotency-key")
+	f.BoolVar(&in.options.Replace, "replace", false, "take the place of the unfinished call with the same --idempotency-key")
 	f.StringVar(&in.options.OrderKey, "order-key", "", "asynchronous calls with this key run one at a time, in order")
 	durationFlag(f, &in.options.Delay, "delay", 0, "how long to postpone the asynchronous call, up to 366d")
 	groupFlags(cmd, "asynchronous call", &in.options.Group, &in.options.Priority)

@@ -17,43 +17,63 @@ import (
 
 // selectorFlags adds the flags that select asynchronous calls, except for --status, whose values depend on the command.
 func selectorFlags(cmd *cobra.Command, sel *wire.Selector) {
-	f := cmd.Flags()
-	f.StringVar(&sel.Function, "function", "", "select only the calls of this function")
+	filterFlag(cmd, &sel.Function, "function", "select only the calls of this function, named as for covey invoke")
 	groupFlag(cmd, &sel.Group, "select only the asynchronous calls of this group")
-	f.StringVar(&sel.ErrorType, "error-type", "", "select only asynchronous calls whose last error has this type, such as ValueError")
+	filterFlag(cmd, &sel.ErrorType, "error-type", "select only asynchronous calls whose last error has this type, such as ValueError")
 	causeFlag(cmd, &sel.Cause)
 	sinceFlag(cmd, &sel.Since)
 	untilFlag(cmd, &sel.Until)
 }
 
-// causeFlag adds --cause. Like groupFlag, it refuses an empty value.
+// selectedApp returns the app whose calls the flags select, and removes it from --function.
+func (s *session) selectedApp(sel *wire.Selector) (string, error) {
+	if sel.Function == "" {
+		return s.appName, nil
+	}
+	app, _, _, err := s.target(sel.Function)
+	sel.Function = strings.TrimPrefix(sel.Function, app+"/")
+	return app, err
+}
+
 func causeFlag(cmd *cobra.Command, cause *string) {
-	cmd.Flags().Func("cause", "select only those whose last failure has this `cause`, as the console names it", func(text string) error {
-		if *cause = text; text == "" {
-			return errors.New("the cause must not be empty")
+	filterFlag(cmd, cause, "cause", "select only those whose last failure has this `cause`, as the console names it")
+}
+
+// filterFlag adds a flag that refuses an empty value, with which a script's unset variable would select everything.
+func filterFlag(cmd *cobra.Command, value *string, name, help string) {
+	cmd.Flags().Var(filter{value, func(text string) error {
+		if text == "" {
+			return fmt.Errorf("the %s must not be empty", name)
 		}
 		return nil
-	})
+	}}, name, help)
 }
 
-// groupFlag adds --group. It refuses an empty name, with which a script's unset variable would select every group.
+// groupFlag adds --group, which refuses an empty name too.
 func groupFlag(cmd *cobra.Command, group *string, help string) {
-	cmd.Flags().Var((*groupValue)(group), "group", help)
+	cmd.Flags().Var(filter{group, wire.CheckGroup}, "group", help)
 }
 
-type groupValue string
+// filter is a string flag that checks its value.
+type filter struct {
+	value *string
+	check func(string) error
+}
 
-func (v *groupValue) String() string { return string(*v) }
-func (*groupValue) Type() string     { return "string" }
+func (f filter) String() string { return *f.value }
+func (filter) Type() string     { return "string" }
 
-func (v *groupValue) Set(text string) error {
-	*v = groupValue(text)
-	return wire.CheckGroup(text)
+func (f filter) Set(text string) error {
+	*f.value = text
+	return f.check(text)
 }
 
 // describeSelector returns words such as "the waiting calls of app shop with function resize".
 func describeSelector(app string, sel wire.Selector, statuses string) string {
 	var parts []string
+	if sel.ID != "" {
+		parts = append(parts, "ID "+sel.ID)
+	}
 	if sel.Function != "" {
 		parts = append(parts, "function "+sel.Function)
 	}
@@ -84,13 +104,14 @@ func (g invocationCommands) cancelCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "cancel [ID...]", Short: "Cancel asynchronous calls and jobs",
 		Long: `Cancel asynchronous calls and jobs by their IDs, or all that match the flags. A waiting call
-does not run, and a running one is stopped. --since and --until refer to when a call was accepted.`,
+does not run. A running one is stopped, and ends as cancelled once its handler has returned.
+--since and --until refer to when a call was accepted.`,
 		Example: `  covey invocation cancel 01JD3Y3K9V6T5R0ZC8M2B1X4QF
   covey invocation cancel --group acme
   covey invocation cancel --function resize --status waiting --since 10m`,
 	}
 	selectorFlags(cmd, &sel)
-	cmd.Flags().StringVar(&sel.Status, "status", "", "select only calls that are waiting or running, or of the waiting ones those that are ready, delayed or retrying")
+	filterFlag(cmd, &sel.Status, "status", "select only calls that are waiting or running"+narrowsWaiting)
 	confirm := g.confirmation(cmd)
 	cmd.Args = func(_ *cobra.Command, ids []string) error {
 		if byFlags := sel != (wire.Selector{}); byFlags == (len(ids) > 0) {
@@ -108,10 +129,14 @@ does not run, and a running one is stopped. --since and --until refer to when a 
 			}
 			return errors.Join(errs...)
 		}
-		if err := confirm("cancel %s", describeSelector(g.appName, sel, cmp.Or(sel.Status, "waiting and running"))); err != nil {
+		app, err := g.selectedApp(&sel)
+		if err != nil {
 			return err
 		}
-		n, err := c.CancelInvocations(cmd.Context(), g.appName, sel)
+		if err := confirm("cancel %s", describeSelector(app, sel, cmp.Or(sel.Status, "waiting and running"))); err != nil {
+			return err
+		}
+		n, err := c.CancelInvocations(cmd.Context(), app, sel)
 		if err != nil {
 			return err
 		}
@@ -130,7 +155,11 @@ their IDs. Without flags, it takes all of the app's. --since and --until refer t
   covey invocation redrive --function resize --error-type TimeoutError --since 6h`,
 		Args: none,
 		RunE: g.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			n, err := c.RedriveInvocations(cmd.Context(), g.appName, sel)
+			app, err := g.selectedApp(&sel)
+			if err != nil {
+				return err
+			}
+			n, err := c.RedriveInvocations(cmd.Context(), app, sel)
 			if err != nil {
 				return err
 			}
@@ -141,8 +170,45 @@ their IDs. Without flags, it takes all of the app's. --since and --until refer t
 		}),
 	}
 	selectorFlags(cmd, &sel)
-	cmd.Flags().StringVar(&sel.ID, "id", "", "select only the call with this ID")
-	cmd.Flags().StringVar(&sel.Status, "status", "", "failed, which is the only status that can be redriven")
+	filterFlag(cmd, &sel.ID, "id", "select only the call with this ID")
+	filterFlag(cmd, &sel.Status, "status", "failed, which is the only status that can be redriven")
+	return cmd
+}
+
+func (g invocationCommands) deleteCommand() *cobra.Command {
+	var sel wire.Selector
+	cmd := &cobra.Command{
+		Use: "delete", Short: "Delete the stored results of finished calls",
+		Long: `Delete the status, the response and the progress of the finished asynchronous calls and jobs that
+match the flags. This frees their part of the app's storage quota. A failed call keeps its dead letter,
+which "covey dlq purge" deletes. --since and --until refer to when a call was accepted.`,
+		Example: `  covey invocation delete --status succeeded
+  covey invocation delete --function shop/report --until 1h`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if sel == (wire.Selector{}) {
+				return usagef("select the calls with flags, such as --status succeeded, --function or --id")
+			}
+			return none(cmd, args)
+		},
+	}
+	selectorFlags(cmd, &sel)
+	filterFlag(cmd, &sel.ID, "id", "select only the call with this ID")
+	filterFlag(cmd, &sel.Status, "status", "select only calls that have ended as succeeded, failed or cancelled")
+	confirm := g.confirmation(cmd)
+	cmd.RunE = g.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+		app, err := g.selectedApp(&sel)
+		if err != nil {
+			return err
+		}
+		if err := confirm("delete the results of %s", describeSelector(app, sel, cmp.Or(sel.Status, "finished"))); err != nil {
+			return err
+		}
+		n, err := c.DeleteInvocations(cmd.Context(), app, sel)
+		if err != nil {
+			return err
+		}
+		return g.printLine(wire.Affected{Affected: n}, "results deleted: %d", n)
+	})
 	return cmd
 }
 
