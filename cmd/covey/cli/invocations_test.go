@@ -22,13 +22,14 @@ func TestWaitingIncludesDelayedAndRetryingCalls(t *testing.T) {
 	s := newShop(t)
 	s.deployScript("exit 3", "triggers: {calls: {async: true, minBackoff: 1h}}")
 	s.want(ExitOK, "invoke work --async --request-id c0", "")
-	s.await("invocation list --status retrying", `c0 +work +waiting`)
+	s.await("invocation list --status retrying", `c0 +work +waiting \(retrying\)`)
 	s.want(ExitOK, "trigger pause calls", "")
 	ids := []string{"c0"}
 	for i, delay := range []string{"0s", "1h", "1h", "0s", "0s", "0s", "1h"} {
 		ids = append(ids, fmt.Sprint("c", i+1))
 		s.want(ExitOK, fmt.Sprintf("invoke work --async --request-id %s --delay %s", ids[i+1], delay), "")
 	}
+	s.want(ExitOK, "invocation show c2", `status +waiting \(delayed\)`)
 	s.want(ExitOK, "queue backlog", `async/work +8 \(4 delayed or retrying\) +0 `)
 
 	c := s.Client()
@@ -62,20 +63,33 @@ func TestSelectorsTakeTheNamesThatInvokeTakes(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)
 	s.deployScript("exit 0", "")
-	for _, name := range []string{"shop/work --app other", "work"} {
+	for _, name := range []string{"shop/work --app other", "work", "shop/work:live --app other", "work:1"} {
 		id := s.want(ExitOK, "invoke --async --delay 1h "+name, `\w+`)[0]
 		s.want(ExitOK, "invocation list --status waiting --function "+name, id)
 		s.want(ExitOK, "invocation redrive --function "+name, "calls redriven: 0")
 		s.want(ExitUsage, "invocation cancel --function "+name, "calls of app shop with function work")
 		s.want(ExitOK, "invocation cancel --yes --function "+name, "calls cancelled: 1")
 		s.want(ExitOK, "invocation show "+id, "status +cancelled")
+		s.want(ExitOK, "invocation delete --yes --function "+name, "results deleted: 1")
 	}
-	for _, command := range []string{"list", "cancel --yes", "redrive"} {
+	for _, command := range []string{"list", "cancel --yes", "redrive", "delete --yes"} {
 		for _, flag := range []string{"function", "group", "status", "error-type", "cause", "since", "until"} {
 			s.want(ExitUsage, fmt.Sprintf("invocation %s --%s=", command, flag), "--"+flag)
 		}
 		s.want(ExitUsage, "invocation "+command+" --function shop/", "invalid name")
+		s.want(ExitNotFound, "invocation "+command+" --group g --function wrok", "wrok")
 	}
+}
+
+func TestACancelledJobRunsUntilItHasStopped(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	s.deployScript("trap '' TERM; echo began >&2; sleep 60", "job: true, stopTimeout: 5s")
+	s.want(ExitOK, "invoke work --async --request-id job", "")
+	s.await("logs work", "began")
+	s.want(ExitOK, "invocation cancel job", "^$")
+	s.want(ExitOK, "invocation list --running", `job +work +running \(cancelling\)`)
+	s.await("invocation show job", "status +cancelled")
 }
 
 func TestInvokeReportsADuplicate(t *testing.T) {
@@ -87,7 +101,7 @@ func TestInvokeReportsADuplicate(t *testing.T) {
 	s.want(ExitOK, submit, "(?s)^"+id+".*an earlier call had this key.*waiting")
 }
 
-func TestResultsThatFillAQuotaAreNamed(t *testing.T) {
+func TestResultsThatFillAQuotaAreNamedAndCanBeDeleted(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)
 	s.deployScript("head -c 30000 /dev/urandom", "")
@@ -99,6 +113,12 @@ func TestResultsThatFillAQuotaAreNamed(t *testing.T) {
 	s.await("status", "the results of calls take .*"+remedies)
 	s.want(ExitOK, "app show shop", `queues +0 ?B\n +results +\d{3}.*KiB`)
 	s.want(ExitDenied, "invoke work --async", remedies)
+
+	s.want(ExitUsage, "invocation delete --yes", "select the calls")
+	s.want(ExitUsage, "invocation delete --status succeeded", "delete the results of all succeeded calls of app shop; pass --yes")
+	s.want(ExitOK, "invocation delete --app shop --status succeeded --yes", "results deleted: 10")
+	s.want(ExitOK, "app show shop", `results +0 ?B\n`)
+	s.want(ExitOK, "invoke work --async", "")
 }
 
 func TestAShortRetentionExpiresResults(t *testing.T) {
