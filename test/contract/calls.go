@@ -30,6 +30,8 @@ func CheckCalls(ctx context.Context) error {
 	c := new(checker)
 	c.debounce(ctx)
 	c.group(ctx)
+	c.duplicates(ctx)
+	c.inheritance(ctx)
 	return errors.Join(c.errs...)
 }
 
@@ -84,6 +86,62 @@ func (c *checker) group(ctx context.Context) {
 	c.equal("cancel a group without a name", err != nil, true)
 	n, err = covey.Group("another").Cancel(ctx)
 	c.equal("cancel a group", []any{n, err}, []any{1, nil})
+}
+
+func (c *checker) duplicates(ctx context.Context) {
+	later := []covey.EventOption{covey.WithDelay(time.Hour), covey.WithGroup("reminders")}
+	key := append(later, covey.WithDedup("reminder"))
+	first, err := covey.SubmitWithReceipt(ctx, "other", "first", key...)
+	c.equal("submit with a key", []any{first.Duplicate, err}, []any{false, nil})
+	s, err := covey.Status(ctx, first.ID)
+	c.equal("status of a delayed call", []any{s.Status, s.WaitReason, err}, []any{"waiting", "delayed", nil})
+	duplicate := covey.Receipt{ID: first.ID, Duplicate: true}
+	second, err := covey.SubmitWithReceipt(ctx, "other", "second", key...)
+	c.equal("submit a duplicate", []any{second, err}, []any{duplicate, nil})
+	twin := covey.Submission{Payload: "twin", Options: []covey.EventOption{covey.WithDedup("twin")}}
+	all, err := covey.SubmitAllWithReceipts(ctx, "other", []covey.Submission{{Payload: "third"}, twin, twin}, key...)
+	c.equal("submit duplicates together", []any{all, err}, []any{[]covey.Receipt{duplicate, {ID: all[1].ID}, {ID: all[1].ID, Duplicate: true}}, nil})
+
+	n, err := covey.Select(covey.Selector{Function: "other:live", Group: "reminders"}).Cancel(ctx)
+	c.equal("cancel by a name with an alias", []any{n, err}, []any{2, nil})
+	_, err = covey.Select(covey.Selector{Function: "missing"}).Cancel(ctx)
+	c.is("cancel the calls of an unknown function", err, covey.ErrNotFound)
+	again, err := covey.SubmitWithReceipt(ctx, "other", "again", covey.WithDedup("reminder"), covey.WithGroup("again"))
+	c.equal("submit after a cancellation", []any{again.Duplicate, again.ID == first.ID, err}, []any{false, false, nil})
+
+	_, err = covey.Wait(ctx, again.ID)
+	c.is("wait for that call", err, nil)
+	n, err = covey.Group("again").Delete(ctx)
+	c.equal("delete", []any{n, err}, []any{1, nil})
+	_, err = covey.Status(ctx, again.ID)
+	c.is("status of a deleted call", err, covey.ErrNotFound)
+	_, err = covey.Select(covey.Selector{}).Delete(ctx)
+	c.equal("delete everything", err != nil, true)
+}
+
+func (c *checker) inheritance(ctx context.Context) {
+	id, err := covey.Submit(ctx, "other", "fan out", covey.WithGroup("acme"))
+	c.is("submit a parent", err, nil)
+	output, err := covey.Wait(ctx, id)
+	c.equal("the groups of a call and its children", []any{string(output), err}, []any{`["acme" "acme" "" "globex"] 1`, nil})
+}
+
+// fanOut submits three calls, and waits for its own group. It returns its group and theirs, and how many of its group have succeeded.
+func fanOut(ctx context.Context) ([]byte, error) {
+	groups := []string{covey.FromContext(ctx).Group}
+	for _, options := range [][]covey.EventOption{nil, {covey.WithGroup("globex"), covey.WithGroup("")}, {covey.WithGroup(""), covey.WithGroup("globex")}} {
+		id, err := covey.Submit(ctx, "other", "child", options...)
+		if err != nil {
+			return nil, err
+		}
+		s, err := covey.Status(ctx, id)
+		if err != nil {
+			return nil, err
+		}
+		groups = append(groups, s.Group)
+	}
+	counts, err := covey.Group(groups[0]).Wait(ctx)
+	return fmt.Appendf(nil, "%q %d", groups, counts.Succeeded), err
 }
 
 // Chain reports its depth as its progress, and schedules itself until its payload has no x left. It returns the ID of its next run.

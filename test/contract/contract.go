@@ -104,8 +104,11 @@ func steps() []step {
 // Orders lists the messages that [Check] leaves in queue/orders.
 func Orders() []string { return []string{"first", "second"} }
 
-// Other is the function "other". It returns its payload, or fails if that says so.
-func Other(_ context.Context, payload []byte) ([]byte, error) {
+// Other is the function "other". It returns its payload, unless that tells it to fail or to fan out.
+func Other(ctx context.Context, payload []byte) ([]byte, error) {
+	if string(payload) == "fan out" {
+		return fanOut(ctx)
+	}
 	if strings.HasPrefix(string(payload), "fail") {
 		return nil, covey.Final(covey.Errorf("NoWings", "it cannot fly"))
 	}

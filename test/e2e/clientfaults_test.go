@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -191,11 +192,20 @@ func testLostAnswers(t *testing.T, c clientCluster) {
 			group := u.own("group")
 			options := fields{"group": group, "delay": day}
 			id := must[string](u, losing(op("submit", "task", 1).with(options)))
-			must[any](u, losing(op("submit_all", "task", []any{1, 2}).with(options)))
+			reporting := fields{"group": group, "delay": day, "receipt": true}
+			receipts := must[[]receipt](u, losing(op("submit_all", "task", []any{1, 2}).with(reporting)))
+			reporting["dedup"] = u.own("once")
+			receipts = append(receipts, must[receipt](u, losing(op("submit", "task", 1).with(reporting))))
+			if slices.ContainsFunc(receipts, func(r receipt) bool { return r.Duplicate }) {
+				t.Errorf("a repeated request counts as a duplicate: %+v", receipts)
+			}
 			must[any](u, losing(op("send", 1).on("queue", "mail").with(options)))
 			must[any](u, losing(op("submit", "task", 1).with(fields{"group": group, "delay": day, "dedup": group, "replace": true})))
-			u.want(op("counts").on("group", group), fields{"waiting": 5, "total": 5})
+			u.want(op("counts").on("group", group), fields{"waiting": 6, "total": 6})
 			u.want(losing(op("cancel", id)), true)
+			ended := u.submit(fields{}, nil)
+			must[any](u, op("wait", ended))
+			u.want(losing(op("cancel", ended)), false)
 			u.fails(losing(op("put", group, 1).on("table", "notes").with(fields{"revision": 0})), "OutcomeUnknown")
 			u.fails(losing(op("invoke", "task", fields{"record": group})), "OutcomeUnknown")
 			if runs := must[[]any](u, op("list", group+"/").on("table", "notes")); len(runs) != 1 {

@@ -59,10 +59,10 @@ type goStep struct {
 
 type goOptions struct {
 	caller.Selector
-	Priority, Key, Dedup string
-	Replace, Each        bool
-	Delay, Timeout       float64
-	Revision             *uint64
+	Priority, Key, Dedup   string
+	Replace, Each, Receipt bool
+	Delay, Timeout         float64
+	Revision               *uint64
 }
 
 func (o goOptions) ofCall() []caller.Option {
@@ -81,6 +81,13 @@ func (o goOptions) ofCall() []caller.Option {
 	return all
 }
 
+func (o goOptions) plain(r caller.Receipt) any {
+	if o.Receipt {
+		return fields{"id": r.ID, "duplicate": r.Duplicate}
+	}
+	return r.ID
+}
+
 func (s goStep) perform(ctx context.Context, c *caller.Client) (any, error) {
 	var first string
 	if len(s.Args) > 0 {
@@ -95,7 +102,7 @@ func (s goStep) perform(ctx context.Context, c *caller.Client) (any, error) {
 		return caller.NewFunction[any, any](c, first).Invoke(ctx, s.Args[1])
 	case ".submit":
 		receipt, err := caller.NewFunction[any, any](c, first).Submit(ctx, s.Args[1], s.Options.ofCall()...)
-		return receipt.ID, err
+		return s.Options.plain(receipt), err
 	case ".submit_all":
 		return s.submitAll(ctx, task)
 	case ".status":
@@ -110,8 +117,8 @@ func (s goStep) perform(ctx context.Context, c *caller.Client) (any, error) {
 		if err := task.Cancel(ctx, first); !errors.Is(err, caller.ErrNotFound) {
 			return true, err
 		}
-		status, err := task.Status(ctx, first) // Go does not tell a call that has ended from an unknown one
-		return err == nil && status.Status == wire.InvocationCancelled, err
+		_, err := task.Status(ctx, first) // Go does not tell a call that has ended from an unknown one
+		return false, err
 	case "group.counts":
 		return c.Group(s.Name).Counts(ctx)
 	case "group.wait":
@@ -122,6 +129,8 @@ func (s goStep) perform(ctx context.Context, c *caller.Client) (any, error) {
 		return selection.Cancel(ctx)
 	case "group.redrive":
 		return selection.Redrive(ctx)
+	case "group.delete", "select.delete":
+		return selection.Delete(ctx)
 	case "queue.send":
 		return caller.NewQueue[any](c, s.Name).Send(ctx, s.Args[0], s.Options.ofCall()...)
 	}
@@ -131,7 +140,7 @@ func (s goStep) perform(ctx context.Context, c *caller.Client) (any, error) {
 	return s.onBucket(ctx, caller.NewBucket(c, s.Name), first)
 }
 
-func (s goStep) submitAll(ctx context.Context, task *caller.Function[any, any]) (ids []string, _ error) {
+func (s goStep) submitAll(ctx context.Context, task *caller.Function[any, any]) (ids []any, _ error) {
 	var calls []caller.Submission[any]
 	for _, payload := range s.Args[1].([]any) {
 		var own goStep
@@ -142,7 +151,7 @@ func (s goStep) submitAll(ctx context.Context, task *caller.Function[any, any]) 
 	}
 	receipts, err := task.SubmitAll(ctx, calls, s.Options.ofCall()...)
 	for _, receipt := range receipts {
-		ids = append(ids, receipt.ID)
+		ids = append(ids, s.Options.plain(receipt))
 	}
 	return ids, err
 }

@@ -89,6 +89,7 @@ func (u sdkUser) submitTogether(n int, call func(i int) (payload, options fields
 func testMerging(t *testing.T, c clientCluster) {
 	cases := map[string]func(sdkUser, *countingProxy){
 		"options": mergeOptions, "errors": mergeErrors, "order": mergeOrder, "lost answer": mergeLostAnswer, "trip": countTrip,
+		"duplicates": mergeDuplicates,
 	}
 	for _, name := range outsideClients {
 		for title, test := range cases {
@@ -178,6 +179,28 @@ func mergeLostAnswer(u sdkUser, p *countingProxy) {
 	u.want(op("counts").on("group", u.own("group")), fields{"total": 40})
 	if p.losesNext.Load() {
 		u.t.Error("no answer was lost")
+	}
+}
+
+func mergeDuplicates(u sdkUser, p *countingProxy) {
+	p.losesNext.Store(true)
+	var steps []step
+	for i := range 40 {
+		steps = append(steps, op("submit", "task", i).with(fields{"dedup": u.own(fmt.Sprint(i / 2)), "delay": day, "receipt": true}))
+	}
+	receipts := make([]receipt, len(steps))
+	for i, o := range u.together(steps) {
+		if err := json.Unmarshal(o.Value, &receipts[i]); err != nil {
+			u.t.Fatalf("call %d: %+v, %v", i, o.Error, err)
+		}
+	}
+	for pair := range slices.Chunk(receipts, 2) {
+		if pair[0].ID != pair[1].ID || pair[0].Duplicate == pair[1].Duplicate {
+			u.t.Errorf("two calls with one key have the receipts %+v", pair)
+		}
+	}
+	if p.losesNext.Load() {
+		u.t.Error("no request was packed")
 	}
 }
 

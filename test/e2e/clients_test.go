@@ -50,6 +50,7 @@ func TestIntegrationClientsConform(t *testing.T) {
 	cases := map[string]func(sdkUser){
 		"results": conformResults, "errors": conformErrors, "options": conformOptions, "refusals": conformRefusals, "many": conformMany,
 		"groups": conformGroups, "order": conformOrder, "messages": conformMessages, "tables": conformTables, "buckets": conformBuckets,
+		"duplicates": conformDuplicates, "cancellation": conformCancellation, "inheritance": conformInheritance, "selectors": conformSelectors,
 	}
 	for _, name := range slices.Concat(outsideClients, []string{"inside-python", "inside-node", "python-fake", "typescript-fake"}) {
 		t.Run(name, func(t *testing.T) {

@@ -1,14 +1,14 @@
 // Performs the steps of the conformance suite with the npm package. See clients_test.go for the format.
-// As a program it takes a mode: cluster or fake. As a module it has the function `inside`.
+// As a program it takes a mode: cluster or fake. As a module it has the functions `task` and `inside`.
 import { createInterface } from 'node:readline';
 import * as covey from 'covey';
 
 type Fields = Record<string, unknown>;
 type Step = { n: number; on?: string; name?: string; op: string; args?: unknown[]; options?: Fields };
-type Task = { progress?: unknown; needs?: string; crash?: string; status?: number; record?: string; attribute?: string };
+type Task = { progress?: unknown; needs?: string; crash?: string; status?: number; record?: string; attribute?: string; steps?: Step[] };
 type Methods = Record<string, (...args: unknown[]) => unknown>;
 
-const task: covey.Handler<Task> = async (event, context) => {
+export const task: covey.Handler<Task> = async (event, context) => {
 	if (event.progress !== undefined) {
 		await covey.progress(event.progress);
 	}
@@ -20,6 +20,13 @@ const task: covey.Handler<Task> = async (event, context) => {
 	}
 	if (event.status) {
 		context.setStatus(event.status);
+	}
+	if (event.steps) {
+		const outcomes = [];
+		for (const step of event.steps) {
+			outcomes.push(await inside(step));
+		}
+		return { group: context.group, outcomes };
 	}
 	if (event.record) {
 		return covey.table('notes').put(`${event.record}/${context.requestId}`, 1);
@@ -44,7 +51,8 @@ function plain(value: unknown): unknown {
 	if (typeof item?.text === 'function') {
 		return { key: item.key, text: item.text(), revision: item.revision, type: item.contentType, attributes: item.attributes };
 	}
-	return value ?? null;
+	const status = value as covey.Status | undefined;
+	return status?.waitReason ? { ...status, wait_reason: status.waitReason } : value ?? null;
 }
 
 export async function inside(step: Step): Promise<Fields> {
@@ -73,7 +81,7 @@ export async function inside(step: Step): Promise<Fields> {
 
 const mode = process.argv[2];
 if (mode === 'fake') {
-	covey.fakeCluster({ functions: { task }, sources: ['table/notes', 'bucket/files', 'queue/mail', 'topic/news'] });
+	covey.fakeCluster({ functions: { task }, sources: ['table/notes', 'bucket/files', 'queue/mail', 'queue/chores', 'topic/news'] });
 }
 if (mode === 'fake' || mode === 'cluster') {
 	createInterface({ input: process.stdin }).on('line', async (line) => {

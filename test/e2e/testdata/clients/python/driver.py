@@ -8,6 +8,7 @@ import concurrent.futures
 import contextlib
 import json
 import sys
+import time
 
 import covey
 
@@ -21,6 +22,10 @@ def task(event, context):
         raise TypeError(event["crash"])
     if "status" in event:
         context.set_status(event["status"])
+    if "sleep" in event:
+        time.sleep(event["sleep"])
+    if "steps" in event:
+        return {"group": context.group, "outcomes": [inside(step) for step in event["steps"]]}
     if "record" in event:
         return covey.table("notes").put(f"{event['record']}/{context.request_id}", 1)
     if "attribute" in event:
@@ -36,15 +41,18 @@ def method_of(step, rename=lambda name: name):
         subject = getattr(covey, step["on"])(step.get("name"))
     if "each" in options:
         options["each"] = lambda payload: payload["options"]
+    options = {name: value for name, value in options.items() if name != "receipt"}
     return lambda: getattr(subject, rename(step["op"]))(*step.get("args") or (), **options)
 
 
-def plain(value):
+def plain(value, step):
+    if isinstance(value, covey.CallID) and "receipt" in step.get("options", ()):
+        return {"id": value, "duplicate": value.duplicate}
     if isinstance(value, covey.Item):
         return {"key": value.key, "text": value.text(), "revision": value.revision, "type": value.content_type, "attributes": value.attributes}
     if isinstance(value, covey.Reply):
         return value.text() if value.content_type.startswith("text/") else value.json()
-    return [plain(item) for item in value] if isinstance(value, list) else value
+    return [plain(item, step) for item in value] if isinstance(value, list) else value
 
 
 def failure(err):
@@ -57,7 +65,7 @@ def inside(step, context=None):
             return {"value": list(threads.map(inside, step["args"]))}
     try:
         value = method_of(step)()
-        return {"value": plain(list(value) if step["op"] == "list" else value)}
+        return {"value": plain(list(value) if step["op"] == "list" else value, step)}
     except covey.Error as err:
         return failure(err)
 
@@ -67,7 +75,7 @@ async def awaited(step):
         return {"value": await asyncio.gather(*map(awaited, step["args"]))}
     try:
         value = method_of(step, lambda name: "await_" if name == "wait" else "a" + name)()
-        return {"value": plain([item async for item in value] if step["op"] == "list" else await value)}
+        return {"value": plain([item async for item in value] if step["op"] == "list" else await value, step)}
     except covey.Error as err:
         return failure(err)
 
@@ -89,6 +97,6 @@ async def main(mode):
 if __name__ == "__main__":
     import covey.testing
 
-    fake = covey.testing.Cluster({"task": task}, ["table/notes", "bucket/files", "queue/mail", "topic/news"])
+    fake = covey.testing.Cluster({"task": task}, ["table/notes", "bucket/files", "queue/mail", "queue/chores", "topic/news"])
     with fake if sys.argv[1] == "fake" else contextlib.nullcontext():
         asyncio.run(main(sys.argv[1]))
