@@ -46,6 +46,8 @@ func checkOptions(o calls.Options, target, qualifier string) error {
 type call struct {
 	covey.CallStatus
 	body, output []byte
+	// qualifier is the version or the alias that the call has named, by default "live".
+	qualifier string
 	// ended is closed when the running handler has returned.
 	ended chan struct{}
 	// waits counts its handler's waits in progress.
@@ -142,7 +144,7 @@ func (p *Platform) serveCalls(ctx context.Context, r request, target string) ([]
 	return answerLocked(r.op, calls)
 }
 
-// selector returns the selector in a request's body, with the bare name of its function.
+// selector returns the selector in a request's body, or the error with which a node would refuse it.
 func (p *Platform) selector(r request) (s covey.Selector, err error) {
 	if err := json.Unmarshal(r.body, &s); err != nil {
 		return s, failure(frame.ErrorInvalid, "%v", err)
@@ -153,7 +155,7 @@ func (p *Platform) selector(r request) (s covey.Selector, err error) {
 	if s.Function != "" {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		s.Function, _, err = p.functionLocked(s.Function)
+		_, _, err = p.functionLocked(s.Function)
 	}
 	return s, err
 }
@@ -210,6 +212,7 @@ func (p *Platform) selected(r request, s covey.Selector, id string) []*call {
 	defer p.mu.Unlock()
 	calls := slices.SortedFunc(maps.Values(p.calls), func(a, b *call) int { return cmp.Or(cmp.Compare(len(a.ID), len(b.ID)), cmp.Compare(a.ID, b.ID)) })
 	callAwaitsGroup := r.op == frame.OpGroup && r.options[frame.OptionWait] != "" && p.calls[r.caller.RequestID] != nil
+	function, qualifier, _ := strings.Cut(s.Function, ":")
 	differs := func(wanted, value string) bool { return wanted != "" && wanted != value }
 	return slices.DeleteFunc(calls, func(c *call) bool {
 		if callAwaitsGroup && c.waits > 0 {
@@ -220,8 +223,9 @@ func (p *Platform) selected(r request, s covey.Selector, id string) []*call {
 		}
 		otherError := s.ErrorType != "" && (c.Error == nil || c.Error.Type != s.ErrorType)
 		otherTime := c.Accepted.Before(s.Since) || !s.Until.IsZero() && !c.Accepted.Before(s.Until)
-		other := differs(id, c.ID) || differs(s.Function, c.Function) || differs(s.Group, c.Group)
-		return other || differs(s.Status, c.Status) || otherError || otherTime
+		other := differs(id, c.ID) || differs(s.Group, c.Group) || differs(s.Status, c.Status)
+		otherFunction := differs(function, c.Function) || differs(qualifier, c.qualifier)
+		return other || otherFunction || otherError || otherTime
 	})
 }
 

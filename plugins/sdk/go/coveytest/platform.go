@@ -12,6 +12,7 @@ package coveytest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -252,7 +253,7 @@ func (p *Platform) sendLocked(r request, target string, o calls.Options) (map[st
 		p.serial++
 		e.ID = fmt.Sprint("event-", p.serial)
 		at = len(p.events[target])
-		p.addLocked(target, e)
+		p.addLocked(target, qualifier, e)
 	}
 	reply[frame.OptionID] = p.events[target][at].ID
 	reply[frame.OptionPosition] = strconv.Itoa(at + 1)
@@ -260,7 +261,7 @@ func (p *Platform) sendLocked(r request, target string, o calls.Options) (map[st
 }
 
 // addLocked records an event, and lets it replace the waiting ones with its key if it asks for that.
-func (p *Platform) addLocked(target string, e Event) {
+func (p *Platform) addLocked(target, qualifier string, e Event) {
 	for i := range p.events[target] {
 		earlier := &p.events[target][i]
 		c := p.calls[earlier.ID]
@@ -276,7 +277,7 @@ func (p *Platform) addLocked(target string, e Event) {
 	}
 	p.events[target] = append(p.events[target], e)
 	if function, ok := strings.CutPrefix(target, "function/"); ok {
-		p.calls[e.ID] = &call{body: e.Body, CallStatus: covey.CallStatus{
+		p.calls[e.ID] = &call{body: e.Body, qualifier: cmp.Or(qualifier, "live"), CallStatus: covey.CallStatus{
 			ID: e.ID, Function: function, Status: "waiting", Group: e.Group, Priority: e.Priority, Key: e.Key, Accepted: e.sent,
 		}}
 		if e.Delay > 0 {

@@ -230,14 +230,16 @@ class FakeCluster {
 	#selected({ body }) {
 		const { since, until, ...equal } = JSON.parse(body.toString());
 		demand(states.includes(equal.status ?? 'waiting'), `a status is one of ${states.join(', ')}`);
+		let qualifier = '';
 		if (equal.function) {
 			this.#need('submit', equal.function);
-			equal.function = functionOf(equal.function);
+			[equal.function, qualifier] = cut(equal.function, ':');
 		}
 		return this.calls.filter((call) => this.#isKnown(call.id)).filter((call) => {
 			const status = this.#status(call.id);
 			const isTimely = !(status.accepted < new Date(since) || status.accepted >= new Date(until));
-			return isTimely && Object.entries(equal).every(([name, value]) => status[name] === value);
+			const isNamed = ['', cut(call.target, ':')[1] || 'live'].includes(qualifier);
+			return isTimely && isNamed && Object.entries(equal).every(([name, value]) => status[name] === value);
 		});
 	}
 

@@ -264,13 +264,15 @@ class Cluster:
     def _selected(self, request: Reply, *states: str) -> list[Call]:
         selector = request.json()
         _require(selector.get("status", "waiting") in STATES, f"a status is one of {', '.join(STATES)}")
+        qualifier = ""
         if "function" in selector:
             self._need("submit", selector["function"])
-            selector["function"] = selector["function"].partition(":")[0]
+            selector["function"], _, qualifier = selector["function"].partition(":")
         since, until = (datetime.fromisoformat(selector.pop(name)) if name in selector else None for name in ("since", "until"))
         timely = [call for call in self.calls if (since or call.accepted) <= call.accepted and (until is None or call.accepted < until)]
         known = [call for call in timely if call.status in states and call._is_known()]
-        return [call for call in known if all(self._status(call.id).get(k) == v for k, v in selector.items())]
+        named = [call for call in known if qualifier in ("", call.target.partition(":")[2] or "live")]
+        return [call for call in named if all(self._status(call.id).get(k) == v for k, v in selector.items())]
 
     def _list_calls(self, _: str, request: Reply) -> Any:
         return {"items": [self._status(call.id) for call in self._selected(request, *STATES)]}
