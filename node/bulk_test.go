@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/caller"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/nodetest"
 	"github.com/covey-dev/covey/test/testenv"
@@ -122,5 +123,27 @@ func TestAnnouncedCallsCountAsWaitingWorkThroughAnyNode(t *testing.T) {
 			}
 			return nil
 		})
+	}
+}
+
+func TestCallsOfADurableFunctionNameTheirExecutionsAlsoInBulk(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t, 1)
+	var spec wire.FunctionSpec
+	spec.Durable = true
+	deploy(t, c, "echo", "echo", spec)
+	service, err := caller.New(caller.Config{Addresses: []string{c.Nodes[0].APIAddr().String()}, Token: c.Token})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer service.Close()
+	flow, key := caller.NewFunction[int, int](service, "default/echo"), caller.WithDedup("order-7")
+	alone, err := flow.Submit(t.Context(), 1, key)
+	if err != nil || alone.Execution == "" {
+		t.Fatalf("a single call has the receipt %+v: %v", alone, err)
+	}
+	all, err := flow.SubmitAll(t.Context(), []caller.Submission[int]{{Input: 1, Options: []caller.Option{key}}, {Input: 2}})
+	if err != nil || all[0] != alone || all[1].Execution == "" || all[1] == alone {
+		t.Errorf("after the receipt %+v, got %+v: %v", alone, all, err)
 	}
 }

@@ -7730,6 +7730,10 @@ components:
           description: '`duplicates` has the calls that will not run, because an earlier one had their idempotency key.'
           items: {$ref: '#/components/schemas/DuplicateSubmission'}
           type: array
+        executions:
+          additionalProperties: {type: string}
+          description: '`executions` names the execution that each call of a durable function has started, by the call''s ID. Such a call has no status of its own.'
+          type: object
         refused:
           description: '`refused` has the calls that are at fault themselves, such as one whose payload does not match the function''s schema.'
           items: {$ref: '#/components/schemas/RefusedSubmission'}

@@ -94,12 +94,15 @@ func (b *Bulk) Submit(ctx context.Context, store Calls) (out wire.Submitted, _ [
 			return out, nil, err
 		}
 	}
+	out.Executions = map[string]string{}
 	for i := range all {
 		switch call, id := &all[i], b.Calls[i].ID; {
 		case call.Refused != nil:
 			failure := rest.FailureOf(call.Refused)
 			reason := strings.ToValidUTF8(failure.Detail[:min(len(failure.Detail), maxRefusal)], "")
 			out.Refused = append(out.Refused, wire.RefusedSubmission{ID: id, Reason: reason, Code: failure.Code})
+		case call.Started != nil:
+			out.Executions[id] = call.Started.Execution
 		case call.RequestID != id: // in a repeated request all are duplicates, so only the ID tells
 			out.Duplicates = append(out.Duplicates, wire.DuplicateSubmission{ID: id, Original: call.RequestID})
 		}

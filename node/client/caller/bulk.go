@@ -34,7 +34,7 @@ func (e *encoded) size() int {
 // SubmitAll is like Submit for many calls, which it stores in their order and with few requests. opts apply to all calls,
 // and those of a call override them. If an input or an option is invalid, it stores nothing.
 //
-// It returns a receipt for each call. One without an ID belongs to a call that the cluster has refused, or has not
+// It returns a receipt for each call. An empty one belongs to a call that the cluster has refused, or has not
 // confirmed, and the error says why. A refused call does not stop the others.
 func (f *Function[In, Out]) SubmitAll(ctx context.Context, calls []Submission[In], opts ...Option) ([]Receipt, error) {
 	receipts := make([]Receipt, len(calls))
@@ -106,7 +106,10 @@ func (r *remote) submitTogether(ctx context.Context, calls []encoded, receipts [
 // readReceipts sets the receipts of a request's calls. refused is nil, or has the reason for refusing each.
 func readReceipts(in wire.Submissions, out *wire.Submitted, receipts []Receipt) (refused []error) {
 	for i := range in.Calls {
-		receipts[i].ID = in.Calls[i].ID
+		receipts[i] = Receipt{ID: in.Calls[i].ID}
+		if name := out.Executions[in.Calls[i].ID]; name != "" {
+			receipts[i] = Receipt{Execution: name}
+		}
 	}
 	if len(out.Duplicates)+len(out.Refused) == 0 {
 		return nil

@@ -65,6 +65,8 @@ type Submitted struct {
 	Refused []RefusedSubmission `json:"refused,omitempty"`
 	// Duplicates has the calls that will not run, because an earlier one had their idempotency key.
 	Duplicates []DuplicateSubmission `json:"duplicates,omitempty"`
+	// Executions names the execution that each call of a durable function has started, by the call's ID. Such a call has no status of its own.
+	Executions map[string]string `json:"executions,omitempty"`
 }
 
 // DuplicateSubmission is a call that an earlier one stands for.
