@@ -48,6 +48,17 @@ func (in *instance) awaitStop(ctx context.Context, err error) {
 	}
 }
 
+// awaitReturn waits for the handler of any other event that has been cancelled, so that its status does not say so too early.
+// It kills nothing itself: slot.abandon replaces an instance whose handler goes on.
+func (in *instance) awaitReturn(err error) {
+	if c, ok := errors.AsType[settler](err); ok && c.Settled() != nil {
+		select {
+		case <-c.Settled():
+		case <-in.dead:
+		}
+	}
+}
+
 // graceAfter returns how long a call may keep running once ctx is done. The cause plugins.ErrCanceled
 // marks a job that a user has cancelled, and that therefore cannot run elsewhere.
 func (in *instance) graceAfter(ctx context.Context) time.Duration {

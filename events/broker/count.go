@@ -133,7 +133,7 @@ func (l *leader) notifyDrained(txn *eventspb.Txn, out *eventspb.Outcome) {
 func (l *leaseManager) leased(queue string, group uint64) (seqs []uint64) {
 	if q := l.queues[queue]; q != nil {
 		for seq, c := range q.leases {
-			if group == 0 || c.group == group {
+			if ofGroup := group == 0 || c.group == group; ofGroup && !c.unheld {
 				seqs = append(seqs, seq)
 			}
 		}

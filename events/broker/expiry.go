@@ -53,8 +53,8 @@ type messageLease struct {
 	overtaken bool
 	// marked means that the message has an eventspb.Mark, and cancelled that the holder should stop processing.
 	marked, cancelled bool
-	// settling means that the leader has proposed a settlement.
-	settling bool
+	// settling means that the leader has proposed a settlement, and unheld that no node had the message before that.
+	settling, unheld bool
 	// stretched means that it has been extended for a slow link since its last renewal.
 	stretched bool
 	// vacated means that the call has ended, and that the holder is storing its outcome.

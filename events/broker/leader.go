@@ -395,8 +395,8 @@ func (l *leaseManager) setState(s *eventspb.Stored) {
 		s.State = eventspb.State_STATE_DELAYED
 		s.NotBeforeUnixMs = l.wall.Now().UnixMilli() + left
 	}
-	if q := l.queues[s.GetQueue()]; q != nil && q.leases[s.GetSeq()] != nil {
-		s.Node = q.leases[s.GetSeq()].node
+	if c := l.find(&eventspb.Lease{Queue: s.GetQueue(), Seq: s.GetSeq()}); c != nil && !c.unheld {
+		s.Node = c.node
 		s.State = eventspb.State_STATE_LEASED
 	}
 }

@@ -22,6 +22,7 @@ func (l *leaseManager) marked(q *queueState, seq uint64) {
 	}
 	q.forget(seq)
 	c := newLease(q, s, "")
+	c.unheld = true
 	l.add(c)
 	l.finish(c, &eventspb.Settle{Lease: c.pb(), Verdict: eventspb.Verdict_VERDICT_DONE, Ending: eventspb.Ending_ENDING_CANCELLED})
 }

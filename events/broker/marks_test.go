@@ -130,6 +130,25 @@ func TestSupersededMessageGetsNoFurtherAttempt(t *testing.T) {
 	}
 }
 
+func TestLeasedMessageOutlastsTwoReplacementsThatTheLeaderPreparedBeforeIt(t *testing.T) {
+	inOffice(t, ordered, func(o *office) {
+		o.submit("v1", "doc", false)
+		v1 := o.expect("v1")
+		txn := new(eventspb.Txn)
+		for _, id := range []string{"v2", "v3"} {
+			m := events.Encode(&eventspb.Message{Id: id, Group: "g"})
+			txn.Appends = append(txn.Appends, &eventspb.Append{Queue: placedQueue, Dedup: "doc", Message: m, Replace: &eventspb.Replace{Supersede: true}})
+		}
+		if _, err := o.writer.commit(o.Context(), txn); err != nil { // without the leader's list of leases
+			o.Fatal(err)
+		}
+		o.expect("-")
+		o.finish(v1...)
+		o.expect("v3 -")
+		o.expectCounts("0 1 1 0 1")
+	})
+}
+
 func TestReplacedDeadLetterCannotBeRedriven(t *testing.T) {
 	inOffice(t, ordered, func(o *office) {
 		o.submit("v1", "doc", true)

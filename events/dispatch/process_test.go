@@ -16,6 +16,22 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
+func TestNoCallBeginsUnderALapsedLease(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
+		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
+			t.Error("the call has begun")
+			return new(plugins.Result), nil
+		}
+		task := &events.Task{Lapsed: func() bool { return true }, Delivery: &eventspb.Delivery{
+			Lease: &eventspb.Lease{Queue: asyncF, Attempt: 1}, Message: &eventspb.Message{Id: "m"},
+		}}
+		verdicts, err := b.d.Process(t.Context(), &events.Work{Queue: asyncF, Tasks: []*events.Task{task}})
+		if err != nil || verdicts[0].GetVerdict() != eventspb.Verdict_VERDICT_RELEASE {
+			t.Errorf("got %v, %v", verdicts, err)
+		}
+	})
+}
+
 func TestProcessAnswersOnlyOnceItsWritesAreDurable(t *testing.T) {
 	const done, dead = eventspb.Verdict_VERDICT_DONE, eventspb.Verdict_VERDICT_DEAD
 	for name, c := range map[string]struct {

@@ -11,7 +11,10 @@ import (
 func (w *writeTxn) replace(a *eventspb.Append, id string, q *storepb.Queue) {
 	r := a.GetReplace()
 	earlier := append([]uint64{r.GetOriginal()}, w.withReplaceKey(q.GetWaiting(), a.GetDedup())...)
-	waiting := slices.DeleteFunc(slices.Clone(earlier), func(seq uint64) bool { return slices.Contains(r.GetExcept(), seq) })
+	waiting := slices.DeleteFunc(slices.Clone(earlier), func(seq uint64) bool {
+		// An append that the leader has not seen yet may have marked a leased message, and so given it the key.
+		return slices.Contains(r.GetExcept(), seq) || w.live(a.GetQueue(), seq).GetMark() != nil
+	})
 	if !r.GetSupersede() {
 		w.out.Replaced = append(w.out.Replaced, w.cancel(a.GetQueue(), waiting, r.GetResult())...)
 		return
