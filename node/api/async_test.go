@@ -30,6 +30,7 @@ type fakeCalls struct {
 	mu       sync.Mutex
 	accepted []dispatch.Submission // guarded by mu
 	refuse   error
+	selected string // by the last cancellation; guarded by mu
 }
 
 func (f *fakeCalls) Accept(_ context.Context, _ string, calls ...*dispatch.Submission) error {
@@ -88,7 +89,12 @@ func (*fakeCalls) Report(context.Context, string, string) (_, _ []byte, _ error)
 	return nil, nil, nil
 }
 
-func (*fakeCalls) CancelAll(context.Context, string, async.Selector) (int, error) { return 0, nil }
+func (f *fakeCalls) CancelAll(_ context.Context, app string, sel async.Selector) (int, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.selected = app + " " + sel.Function
+	return 0, nil
+}
 
 func (*fakeCalls) RedriveAll(context.Context, string, async.Selector) (int, error) { return 0, nil }
 
@@ -174,6 +180,35 @@ func TestInvalidOptionsAreRefusedByName(t *testing.T) {
 		if w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), c.says) || len(n.calls.accepted) > 0 {
 			t.Errorf("%s: %.20s: got %d %s", c.header, c.value, w.Code, w.Body)
 		}
+	}
+}
+
+func TestSelectorRefusesEmptyFieldsAndTakesEverySpelling(t *testing.T) {
+	t.Parallel()
+	n := newFakeNode(t)
+	s := newServer(t, n)
+	for _, c := range []struct {
+		token, selector string
+		status          int
+		selected        string
+	}{
+		{n.invoker, `{"function":"f","group":""}`, http.StatusBadRequest, ""},
+		{n.invoker, `{"function":"f","group":null}`, http.StatusBadRequest, ""},
+		{n.invoker, `{"function":"@shop"}`, http.StatusBadRequest, ""},
+		{n.invoker, `{"function":"f:"}`, http.StatusBadRequest, ""},
+		{n.invoker, `{"function":"f:2"}`, http.StatusOK, "billing f:2"},
+		{n.invoker, `{"function":"f@shop:beta"}`, http.StatusOK, "shop f:beta"},
+		{n.invoker, `{"function":"shop/f"}`, http.StatusOK, "shop f"},
+		{n.billing, `{"function":"f@billing"}`, http.StatusOK, "billing f"},
+		{n.billing, `{"function":"f@shop"}`, http.StatusForbidden, ""},
+	} {
+		n.calls.selected = ""
+		if w := do(s, "POST", "/v1/apps/billing/invocations/cancel", c.token, c.selector); w.Code != c.status || n.calls.selected != c.selected {
+			t.Errorf("%s: got %d %s, and selected %q", c.selector, w.Code, w.Body, n.calls.selected)
+		}
+	}
+	if w := do(s, "GET", "/v1/apps/default/invocations?group=", n.reader, ""); w.Code != http.StatusBadRequest {
+		t.Errorf("listing an empty group: got %d %s", w.Code, w.Body)
 	}
 }
 
