@@ -6,5 +6,6 @@
 // and use. The keys in it protect nothing else.
 //
 // format-1.zip is such a file of commit 3f49a358, and groups.zip one of the first build with groups, whose event store
-// has further buckets in the same format. None of these files is ever written again: a new format adds a folder.
+// has further buckets in the same format. progress.zip is one of commit 5b2966a6, which also has a call's progress and a
+// waived file. None of these files is ever written again: a new format adds a folder.
 package compat

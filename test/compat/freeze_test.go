@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/fstest"
 	"time"
 
 	"filippo.io/age"
@@ -33,12 +34,13 @@ func TestIntegrationFreeze(t *testing.T) {
 	testenv.Slow(t)
 	testenv.Program(t, "curl")
 	testenv.Program(t, "openssl")
+	testenv.Program(t, "python3")
 	dir := t.TempDir()
 	path := filepath.Join(dir, "cluster.zip")
 	if !t.Run("write", func(t *testing.T) { writeCluster(t, path) }) {
 		return
 	}
-	useCluster(t, path, withGroups)
+	useCluster(t, path, withProgress)
 	writeRecords(t, dir)
 	if *release != "" && !t.Failed() {
 		target := filepath.Join("testdata", *release)
@@ -63,6 +65,7 @@ func writeCluster(t *testing.T, path string) {
 	s.fillEvents()
 	s.fillBatch()
 	s.fillGroups()
+	s.fillProgress()
 	testenv.Poll(t, func() error { return hasEveryKind(s.node.Cluster().View()) })
 
 	identity, err := age.GenerateX25519Identity()
@@ -85,8 +88,9 @@ func writeCluster(t *testing.T, path string) {
 		if err != nil || !entry.Type().IsRegular() {
 			return err
 		}
-		// Unpacked code is valid only until the machine restarts, and the reserve only takes up space.
-		if strings.HasPrefix(name, "layers/") || entry.Name() == "reserve" {
+		// Unpacked code is valid only until the machine restarts, a node writes its runtimes at each start,
+		// and the reserve only takes up space.
+		if strings.HasPrefix(name, "layers/") || strings.HasPrefix(name, "runtimes/") || entry.Name() == "reserve" {
 			return nil
 		}
 		data := read(t, filepath.Join(dir, name))
@@ -261,6 +265,34 @@ func (s *shop) fillGroups() {
 		must(t, errOf(s.Publish(ctx, app, "queue", "mail", wire.Publication{Event: e})))
 	}
 	must(t, s.Settle(ctx, app, "mail", wire.Settlement{Lease: s.receive("mail").Lease, Verdict: "dead"}))
+}
+
+// fillProgress leaves an app with a failed call that has reported its progress, and a public folder with a waived file.
+func (s *shop) fillProgress() {
+	t, ctx := s.t, s.t.Context()
+	var code bytes.Buffer
+	must(t, archive.Pack(&code, fstest.MapFS{
+		"main.py":           {Data: []byte("import covey\ndef handler(event, context):\n    covey.progress({'page': 7})\n    raise ValueError('no rows')\n")},
+		"public/schema.sql": {Data: []byte("CREATE TABLE waived (id int);\n")},
+		"public/dump.sql":   {Data: []byte("CREATE TABLE private (id int);\n")},
+	}, archive.Options{}))
+	blob := s.uploadFor("press", code.String())
+	must(t, errOf(s.Deploy(ctx, "press", "print", wire.DeployRequest{NoCheck: true, FunctionSpec: wire.FunctionSpec{
+		Runtime: "python", Handler: "main.handler", MinSandbox: "none", Publish: []string{"public/schema.sql"},
+		Artifacts: []wire.Artifact{{Digest: blob.Digest, Size: blob.Size}},
+	}})))
+	for name, spec := range map[string]string{
+		"calls": `{"function":"print","async":true,"attempts":1}`,
+		"site":  `{"function":"print","route":"GET /site/{path...}","auth":"public","static_dir":"public"}`,
+	} {
+		if status, response := s.send(s.node, "PUT /v1/apps/press/triggers/"+name, spec); status >= 300 {
+			t.Fatal(response)
+		}
+	}
+	call := &client.Call{App: "press", Function: "print", RequestID: "jammed", Body: []byte("{}")}
+	must(t, errOf(s.Submit(ctx, call, client.AsyncOptions{Group: "daily", Priority: wire.PriorityLow, OrderKey: "tray", Key: "issue-1"})))
+	must(t, errOf(s.WaitInvocation(ctx, "press", "jammed")))
+	must(t, errOf(s.PauseTrigger(ctx, "press", "calls")))
 }
 
 // hasEveryKind checks that the state has a row of each kind that a snapshot can hold.

@@ -51,6 +51,8 @@ func start(t *testing.T, now time.Time, prepare func(*node.Config) string) *shop
 		cfg.Program, cfg.Runtimes, cfg.Build, cfg.Clock = program, []string{"exec", "lambda", "workerd", "azure"}, "build-of-"+cfg.Name, wall
 		if prepare != nil {
 			token = prepare(cfg)
+		} else { // only a freeze needs an interpreter
+			cfg.Runtimes = append(cfg.Runtimes, "python")
 		}
 	})
 	if prepare != nil {
@@ -65,7 +67,9 @@ func opener(data string) func() (io.ReadCloser, error) {
 	return func() (io.ReadCloser, error) { return io.NopCloser(strings.NewReader(data)), nil }
 }
 
-func (s *shop) upload(data string) wire.Blob {
+func (s *shop) upload(data string) wire.Blob { return s.uploadFor(app, data) }
+
+func (s *shop) uploadFor(app, data string) wire.Blob {
 	s.t.Helper()
 	blob := wire.Blob{Digest: fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(data))), Size: uint64(len(data))}
 	must(s.t, errOf(s.UploadFor(s.t.Context(), app, blob, opener(data))))
