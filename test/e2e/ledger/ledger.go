@@ -31,13 +31,19 @@ const (
 	// OpSpy searches everything that the instance can read for Secrets and returns a
 	// Report.
 	OpSpy = "spy"
+	// OpFail reports Marker as its progress, and returns an error that is final if Final is set.
+	OpFail = "fail"
+	// OpObey sends a Sign to Address, does what the Script in the answer says, and sends another.
+	OpObey = "obey"
 )
 
 // Order is the input of the function.
 type Order struct {
-	Op     string `json:"op"`
-	HoldMS int64  `json:"hold_ms,omitempty"`
-	Marker string `json:"marker,omitempty"`
+	Op      string `json:"op"`
+	HoldMS  int64  `json:"hold_ms,omitempty"`
+	Marker  string `json:"marker,omitempty"`
+	Final   bool   `json:"final,omitempty"`
+	Address string `json:"address,omitempty"`
 	// Then names a function to invoke with OpNote after the operation, and ThenHoldMS is that call's HoldMS.
 	Then       string `json:"then,omitempty"`
 	ThenHoldMS int64  `json:"then_hold_ms,omitempty"`
@@ -79,4 +85,21 @@ type Report struct {
 	UID       int `json:"uid"`
 	// Home is the private directory.
 	Home string `json:"home"`
+}
+
+// Sign is a sign of life in OpObey. The handler acknowledges the answer, which proves that it was still
+// running when the test read the sign. It then waits until the test has recorded that.
+type Sign struct {
+	Execution
+	// Script is nil in the first sign. In the second, it is what the handler has done.
+	Script *Script
+}
+
+// Script tells a handler what to do.
+type Script struct {
+	// Run is the response, or the message of the error.
+	Run int
+	// The handler waits for Hold or its cancellation, and then for Linger.
+	Hold, Linger time.Duration
+	Fail, Final  bool
 }

@@ -88,12 +88,27 @@ func (f *function) operate(ctx context.Context, in ledger.Order) (any, error) {
 		return e, f.awaitRelease(ctx)
 	case ledger.OpOrphan:
 		return e, leaveOrphan(in.Marker)
+	case ledger.OpFail:
+		if err := covey.Progress(ctx, in.Marker); err != nil {
+			return nil, err
+		}
+		return nil, failure(in.Marker, in.Final)
+	case ledger.OpObey:
+		return obey(ctx, in.Address, e)
 	case ledger.OpSpy:
 		report := spy(in)
 		report.Execution = e
 		return report, nil
 	}
 	return nil, covey.Errorf("UnknownOp", "unknown operation %q", in.Op)
+}
+
+func failure(message string, final bool) error {
+	err := covey.Errorf("Told", "%s", message)
+	if final {
+		return covey.Final(err)
+	}
+	return err
 }
 
 func wait(ctx context.Context, d time.Duration) error {
