@@ -32,7 +32,7 @@ type conditions struct {
 	// earlierBuild is the binary that founds and fills the cluster. It is "" for this build.
 	earlierBuild string
 	// returnsTo is an earlier build that must be able to take over. It founds the cluster and declares
-	// the sources, because a source that this build creates uses a feature. This build does the rest.
+	// the sources, because a source that this build creates may use a feature. This build does the rest.
 	returnsTo string
 }
 

@@ -30,10 +30,6 @@ func TestVMThreeServers(t *testing.T) {
 
 	l.deploy("greeter", program(t, "plugins/examples/grpc-plugin"))
 	l.deploy("thumbnail", program(t, "plugins/examples/thumbnail"))
-	// A source that the current build creates uses a feature, which would prevent the downgrade.
-	for _, kind := range []string{"table", "bucket", "queue"} {
-		l.covey(kind, "create", "downgrade")
-	}
 	l.changeBuild(guests, current, "upgrade")
 	callThroughEach(l, guests)
 	for _, g := range guests {
