@@ -112,7 +112,7 @@ func (e *episode) play() {
 			r := e.random(1 + i)
 			for range episodeSteps {
 				e.step(r)
-				time.Sleep(anyOf[time.Duration](r, 0, 0, 10, 100, 400) * time.Millisecond) // lets the calls get ahead
+				time.Sleep(anyOf[time.Duration](r, 0, 0, 10, 100, 400) * time.Millisecond) // sleeps so that requests meet calls at every stage
 			}
 		})
 	}
@@ -226,7 +226,7 @@ func (e *episode) send(r *rand.Rand, method, path string, header http.Header, in
 		e.run.t.Errorf("%s %s: %v", method, path, err)
 	}
 	record.Note += ": " + err.Error()
-	time.Sleep(time.Second) // each unanswered request doubles the model's search
+	time.Sleep(time.Second) // sleeps because each unanswered request doubles the model's search
 	return record, false
 }
 

@@ -152,7 +152,7 @@ func (m *modelRun) inject(f nodeFault) {
 	}
 	begin()
 	m.down.Store(n)
-	time.Sleep(f.length) // the fault's length
+	time.Sleep(f.length) // sleeps for as long as the fault lasts
 	end()
 	m.down.Store(nil)
 	m.awaitHealthy(3, formTime)
