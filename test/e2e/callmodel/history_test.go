@@ -66,6 +66,8 @@ func TestModelTellsRightFromWrong(t *testing.T) {
 		{"keys count across groups", false, []Event{submit(1, keyed)}, duplicate(2, 1, elsewhere), submit(2, elsewhere)},
 		{"cancelling frees the key", false, []Event{submit(1, keyed), first, cancel}, submit(2, keyed), duplicate(2, 1, keyed)},
 		{"a repetition makes no call", false, []Event{submit(1, keyed), cancel, is(1, Cancelled, 0), submit(1, keyed)}, is(1, Cancelled, 0), is(1, Waiting, 0)},
+		{"nor after a replacement", false, []Event{submit(1, keyed), submit(2, replacing), is(2, Running, 0), Cancel{2, true}, submit(1, keyed)}, Read{1, Cancelled, false, 2, 0}, is(1, Waiting, 0)},
+		{"replace finds a redriven call", false, []Event{submit(1, keyed), first, giveUp, redrive(1), begin(1, 2), submit(2, replacing)}, Read{1, Running, false, 2, 0}, is(1, Running, 0)},
 		{"a superseded call is not retried", true, []Event{submit(1, keyed), first, submit(2, replacing), fail}, begin(2, 2), begin(1, 2)},
 		{"a superseded call may succeed", false, []Event{submit(1, keyed), first, submit(2, replacing), succeed}, Read{1, Succeeded, false, 2, 1}, Read{1, Cancelled, false, 2, 0}},
 		{"a replaced call names the newer one", false, []Event{submit(1, keyed), first, submit(2, replacing), fail}, Read{1, Cancelled, false, 2, 0}, is(1, Cancelled, 0)},

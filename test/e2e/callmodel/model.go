@@ -111,7 +111,9 @@ func (s state) steps(id ID) (next []state) {
 		c.run = 0
 		next = append(next, s.endAttempt(id, Error))
 	default: // the node gives back a call that it has leased ahead
-		next = append(next, s.endAttempt(id, 0))
+		returned := s
+		returned.calls[id].status = Waiting
+		next = append(next, returned)
 	}
 	// An attempt can be lost with its node, or fail with its instance. No handler reports that, so any error may be the last.
 	if s.disturbed {
