@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/covey-dev/covey/node/client/wire"
@@ -200,7 +201,7 @@ func (e *episode) history() callmodel.History {
 	return callmodel.History{Records: e.records, Disturbed: len(faulty) > 0 || e.elected}
 }
 
-// send makes one request to a random node, without retries. It decodes a successful response into out.
+// send makes one request to a random node, and never repeats one that may have arrived. It decodes a successful response into out.
 // The record is unanswered unless the status is 2xx or 404.
 func (e *episode) send(r *rand.Rand, method, path string, header http.Header, in, out any) (_ callmodel.Record, found bool) {
 	nodes := e.run.nodes
@@ -208,8 +209,13 @@ func (e *episode) send(r *rand.Rand, method, path string, header http.Header, in
 	if rarely := r.IntN(20) == 0; nodes[at] == e.run.down.Load() && !rarely {
 		at = (at + 1) % len(nodes)
 	}
-	record := callmodel.Record{Start: e.run.counter.Add(1), End: callmodel.Unanswered, Note: nodes[at].name}
+	record := callmodel.Record{Start: e.run.counter.Add(1), End: callmodel.Unanswered}
 	status, body, err := e.exchange(method, "http://"+nodes[at].api+"/v1/apps/default/"+path, header, in)
+	if errors.Is(err, syscall.ECONNREFUSED) { // the node is dead, and has not got the request
+		at = (at + 1) % len(nodes)
+		status, body, err = e.exchange(method, "http://"+nodes[at].api+"/v1/apps/default/"+path, header, in)
+	}
+	record.Note = nodes[at].name
 	switch {
 	case err != nil:
 	case status == http.StatusNotFound, status == http.StatusNoContent:
