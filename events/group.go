@@ -1,10 +1,6 @@
 package events
 
-import (
-	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/events/eventspb"
-	"github.com/covey-dev/covey/internal/feature"
-)
+import "github.com/covey-dev/covey/events/eventspb"
 
 // Priorities lists the priorities, the highest first.
 var Priorities = [...]eventspb.Priority{eventspb.Priority_PRIORITY_HIGH, eventspb.Priority_PRIORITY_NORMAL, eventspb.Priority_PRIORITY_LOW}
@@ -29,11 +25,4 @@ func PriorityName(p eventspb.Priority) string {
 		return "low"
 	}
 	return ""
-}
-
-// HasGroups reports whether every node's build knows groups. Work that gets a group without asking
-// for one, such as a map, goes without while that is false, so that it keeps running during an upgrade.
-func HasGroups(view *state.View) bool {
-	names := feature.Used(&eventspb.Message{Group: "any"})
-	return feature.Missing(names, view.Features()) == nil || view.RefuseFeatures(names) == nil
 }

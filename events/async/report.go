@@ -7,7 +7,6 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/eventspb"
-	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 // A map keeps only a window of its inputs in the cluster, so its group's counts cannot tell how far it is. It reports that itself.
@@ -18,11 +17,7 @@ func reportKeyspace(app string) string { return events.Name(events.KindMap, app,
 func failuresKeyspace(app string) string { return events.Name(events.KindMap, app, "failures") }
 
 // SetReport keeps what a map says about its group for a day. failures is nil if no input has failed.
-// It returns a conflict while some nodes know no groups.
 func (c *Calls) SetReport(ctx context.Context, app, group string, report, failures []byte) error {
-	if !events.HasGroups(c.cfg.View()) {
-		return errdefs.New(errdefs.ErrConflict, "groups need a newer build of Covey on every node")
-	}
 	ttlMs := dispatch.MaxRetention.Milliseconds()
 	txn := &eventspb.Txn{Puts: []*eventspb.Put{{Keyspace: reportKeyspace(app), Key: group, Value: report, TtlMs: ttlMs}}}
 	if failures != nil {

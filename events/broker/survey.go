@@ -5,12 +5,9 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
-	"github.com/covey-dev/covey/internal/errdefs"
 )
 
 const (
@@ -22,21 +19,12 @@ const (
 
 // Survey counts messages and results by stage and cause, and lists a page of them.
 func (c *Client) Survey(ctx context.Context, req *eventspb.SurveyRequest) (*eventspb.SurveyResponse, error) {
-	res, err := ask(ctx, c, "survey the calls", eventspb.EventsClient.Survey, req)
-	return res, explainOldLeader(err)
+	return ask(ctx, c, "survey the calls", eventspb.EventsClient.Survey, req)
 }
 
 // ListGroups counts the messages of a page of groups.
 func (c *Client) ListGroups(ctx context.Context, req *eventspb.ListGroupsRequest) (*eventspb.ListGroupsResponse, error) {
-	res, err := ask(ctx, c, "list the groups", eventspb.EventsClient.ListGroups, req)
-	return res, explainOldLeader(err)
-}
-
-func explainOldLeader(err error) error {
-	if status.Code(err) == codes.Unimplemented {
-		return errdefs.New(errdefs.ErrConflict, "the events leader runs an older build of Covey; finish the upgrade first")
-	}
-	return err
+	return ask(ctx, c, "list the groups", eventspb.EventsClient.ListGroups, req)
 }
 
 // Survey implements eventspb.EventsServer.

@@ -67,13 +67,11 @@ func (e *Engine) resolver(ctx context.Context, q *Checkpoint) (resolver, error) 
 }
 
 // placeCall returns the queue and the group of a chained call.
-func (e *Engine) placeCall(h *durablepb.Execution, to *durablepb.Target) (queue, group string) {
-	group = e.groupOf(h)
-	// The group keeps the builds out of the cluster that know no queue for a callee.
-	if group != "" && to.Execution == "" {
-		return events.ChainTo(h.App, h.Function, to.App+"/"+to.Function), group
+func placeCall(h *durablepb.Execution, to *durablepb.Target) (queue, group string) {
+	if to.Execution == "" {
+		return events.ChainTo(h.App, h.Function, to.App+"/"+to.Function), GroupOf(h)
 	}
-	return RefOf(h).name(events.KindChain), group
+	return RefOf(h).name(events.KindChain), GroupOf(h)
 }
 
 // repeat makes a call that a repair has reopened return to the execution that it started before.
@@ -232,7 +230,7 @@ func (w *worker) startChild(ctx context.Context, v *state.Version, call *plugins
 	}
 	child, created, err := w.start(ctx, v, &durablepb.Execution{
 		Id: op.Target.Execution, Name: op.Target.Execution, Trace: call.Trace, Caller: call.Caller, Depth: uint32(call.Depth),
-		Parent: &durablepb.Parent{App: w.ref.App, Function: w.ref.Function, Id: w.ref.ID, Operation: op.Id}, Group: w.groupOf(h), Priority: h.Priority,
+		Parent: &durablepb.Parent{App: w.ref.App, Function: w.ref.Function, Id: w.ref.ID, Operation: op.Id}, Group: GroupOf(h), Priority: h.Priority,
 	}, input, w.done())
 	if err != nil || created || child.Id == op.Target.Execution { // the start has settled the message
 		return err

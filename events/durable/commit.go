@@ -131,7 +131,7 @@ func (e *Engine) commit(ctx context.Context, limit *timeLimit, c *change, condit
 		return 0, err
 	}
 	c.head.Changes = append([]uint32{rand.Uint32()}, c.head.Changes[:min(len(c.head.Changes), changesKept-1)]...)
-	txn, err := c.txn(blob, e.placeCall)
+	txn, err := c.txn(blob)
 	if err != nil {
 		return 0, fmt.Errorf("encode execution %s: %w", c.head.Name, err)
 	}
@@ -167,8 +167,8 @@ func (e *Engine) checkSeal(h *durablepb.Execution, conditions []*eventspb.Condit
 	return nil
 }
 
-// txn returns the transaction of a change, and adds its size to the head. blob is the result of spill, and place is [Engine.placeCall].
-func (c *change) txn(blob *eventspb.Put, place func(*durablepb.Execution, *durablepb.Target) (queue, group string)) (*eventspb.Txn, error) {
+// txn returns the transaction of a change, and adds its size to the head. blob is the result of spill.
+func (c *change) txn(blob *eventspb.Put) (*eventspb.Txn, error) {
 	ref := RefOf(c.head)
 	h := c.head
 	b := &builder{Txn: &eventspb.Txn{}, keyspace: ref.keyspace(), now: c.now}
@@ -182,7 +182,7 @@ func (c *change) txn(blob *eventspb.Put, place func(*durablepb.Execution, *durab
 	}
 	for _, entry := range c.entries {
 		if op := entry.Operation; op.GetTarget().GetVersion() != 0 && op.Status == Started && op.Held == "" {
-			queue, group := place(h, op.Target)
+			queue, group := placeCall(h, op.Target)
 			// With the key, a call that a repair repeats waits for its earlier run, and is dropped if that has an outcome.
 			m := &eventspb.Message{
 				Body: b.encode(&durablepb.Operation{Id: op.Id}), Key: h.Id + "/" + op.Id, Group: group, Priority: events.ParsePriority(h.Priority),

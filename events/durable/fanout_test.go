@@ -9,7 +9,6 @@ import (
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/trigger"
-	"github.com/covey-dev/covey/internal/feature"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -121,15 +120,8 @@ func TestRepairReopensAMapOnlyIfItsFailureEndedTheExecution(t *testing.T) {
 	}
 }
 
-// knows sets the features of the node's build.
-func (f *fixture) knows(features []string) {
-	member := f.cluster.View().Member("solo").WithFeatures(features)
-	f.cluster.Do(&clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: member}}})
-}
-
 func TestChainedCallsKeepTheGroupLimitOfTheirCalleesTrigger(t *testing.T) {
 	simulate(t, func(f *fixture) {
-		f.knows(feature.Known())
 		f.retry.Store(new(dispatch.DefaultRetry()))
 		f.cluster.Deploy("shop", "free", nil)
 		f.cluster.Trigger(trigger.WithDefaults(&clusterpb.Trigger{
@@ -158,7 +150,6 @@ func TestChainedCallsKeepTheGroupLimitOfTheirCalleesTrigger(t *testing.T) {
 // A node leases a queue's messages only while their function has places, so in a shared queue a full callee would stop the others.
 func TestEachCalleeHasAQueueOfItsOwn(t *testing.T) {
 	simulate(t, func(f *fixture) {
-		f.knows(feature.Known())
 		f.cluster.Deploy("shop", "other", nil)
 		in := f.begin("a")
 		for _, callee := range []string{"plain", "other"} {
@@ -170,18 +161,12 @@ func TestEachCalleeHasAQueueOfItsOwn(t *testing.T) {
 
 func TestCallsOfAnExecutionCountInItsGroup(t *testing.T) {
 	both := &eventspb.GroupInfo{Succeeded: 1, Failed: 1}
-	for name, tc := range map[string]struct {
-		given, group string
-		features     []string
-		want         *eventspb.GroupInfo
-	}{
-		"its own":           {"", "order:a", feature.Known(), both},
-		"an inherited one":  {"acme", "acme", feature.Known(), both},
-		"during an upgrade": {"", "order:a", nil, &eventspb.GroupInfo{}},
+	for name, tc := range map[string]struct{ given, group string }{
+		"its own":          {"", "order:a"},
+		"an inherited one": {"acme", "acme"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(f *fixture) {
-				f.knows(tc.features)
 				call := plugins.NewCall("", "shop", "order", "", nil)
 				call.Execution, call.Detach, call.Group = "a", true, tc.given
 				_, err := f.Invoke(f.Context(), f.cluster.View().Function("shop", "order").Newest(), &call)
@@ -198,7 +183,7 @@ func TestCallsOfAnExecutionCountInItsGroup(t *testing.T) {
 				counts, err := f.broker.CountGroup(f.Context(), "shop", tc.group, time.Second)
 				f.ok(err)
 				counts.Queues = nil
-				f.equal(counts, tc.want)
+				f.equal(counts, both)
 			})
 		})
 	}

@@ -116,7 +116,7 @@ func FuzzCheckpoint(f *testing.F) {
 		if same(before, running(t)); err != nil {
 			return
 		}
-		txn, err := c.txn(nil, func(*durablepb.Execution, *durablepb.Target) (string, string) { return "", "" })
+		txn, err := c.txn(nil)
 		folded := newFold(before, c.head)
 		if err := errors.Join(err, folded.add(&eventspb.Item{Value: txn.Puts[0].Value})); err != nil {
 			t.Fatal(err)

@@ -82,14 +82,6 @@ func (e *Engine) Invoke(ctx context.Context, v *state.Version, call *plugins.Cal
 // GroupOf returns the group of an execution's calls: the one that it was started with, or else its own.
 func GroupOf(h *durablepb.Execution) string { return cmp.Or(h.Group, h.Function+":"+h.Name) }
 
-// groupOf is GroupOf, but returns "" instead of a group that some nodes could not store.
-func (e *Engine) groupOf(h *durablepb.Execution) string {
-	if h.Group == "" && !events.HasGroups(e.cfg.Control.View()) {
-		return ""
-	}
-	return GroupOf(h)
-}
-
 // inputOf returns a copy of a call's body. The SDKs would fail in every invocation on anything but JSON.
 func inputOf(body []byte) ([]byte, error) {
 	if len(body) == 0 {

@@ -52,6 +52,7 @@ func newFakeQueue() *fakeQueue {
 	q.HandleFunc("GET /v1/apps/default/functions/f/resolution", func(w http.ResponseWriter, _ *http.Request) {
 		_ = json.NewEncoder(w).Encode(wire.ResolvedVersion{Number: q.version})
 	})
+	q.HandleFunc("PUT /v1/apps/default/groups/{group}/map", func(http.ResponseWriter, *http.Request) {})
 	q.HandleFunc("POST /v1/apps/default/functions/f/invocations", q.acceptOne)
 	q.HandleFunc("POST /v1/apps/default/functions/f/submissions", q.acceptMany)
 	q.HandleFunc("POST /v1/apps/default/invocations/lookup", q.lookUp)
@@ -480,34 +481,21 @@ func TestMapFailsAnInputThatChangesOrVanishes(t *testing.T) {
 
 func TestMapIsAGroupAndReportsItsInputs(t *testing.T) {
 	t.Parallel()
-	for name, hasGroups := range map[string]bool{"with groups": true, "during an upgrade": false} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			q := newFakeQueue()
-			var reports []wire.MapReport
-			q.HandleFunc("PUT /v1/apps/default/groups/map:run/map", func(w http.ResponseWriter, r *http.Request) {
-				var report wire.MapReport
-				_ = json.NewDecoder(r.Body).Decode(&report)
-				reports = append(reports, report)
-				if !hasGroups {
-					refuseWith(w, 409, wire.CodeConflict)
-				}
-			})
-			opts := client.MapOptions{Priority: wire.PriorityLow, Total: func() int { return 4 }}
-			if _, _, err := mapTexts(t.Context(), mapper(t, 0, q), opts, "a", "bad", "b", strings.Repeat("large", 10_000)); err != nil {
-				t.Fatal(err)
-			}
-			want := wire.MapReport{Function: "f", Status: wire.MapRunning, Total: 4}
-			options := " low"
-			if hasGroups {
-				want = wire.MapReport{Function: "f", Status: wire.MapFinished, Total: 4, Succeeded: 3, Failed: 1, LastFailure: "input 2: unexpected EOF"}
-				want.Failures = &wire.MapFailures{Causes: []wire.MapCause{{Cause: "unexpected EOF", Count: 1, Inputs: []wire.FailedInput{{Name: "input 2", Error: "unexpected EOF"}}}}}
-				options = "map:run low"
-			}
-			if last := reports[len(reports)-1]; !reflect.DeepEqual(last, want) || len(q.options) != 1 || !q.options[options] {
-				t.Errorf("the last report is %+v, and the calls had the options %v", last, q.options)
-			}
-		})
+	q := newFakeQueue()
+	var reports []wire.MapReport
+	q.HandleFunc("PUT /v1/apps/default/groups/map:run/map", func(_ http.ResponseWriter, r *http.Request) {
+		var report wire.MapReport
+		_ = json.NewDecoder(r.Body).Decode(&report)
+		reports = append(reports, report)
+	})
+	opts := client.MapOptions{Priority: wire.PriorityLow, Total: func() int { return 4 }}
+	if _, _, err := mapTexts(t.Context(), mapper(t, 0, q), opts, "a", "bad", "b", strings.Repeat("large", 10_000)); err != nil {
+		t.Fatal(err)
+	}
+	want := wire.MapReport{Function: "f", Status: wire.MapFinished, Total: 4, Succeeded: 3, Failed: 1, LastFailure: "input 2: unexpected EOF"}
+	want.Failures = &wire.MapFailures{Causes: []wire.MapCause{{Cause: "unexpected EOF", Count: 1, Inputs: []wire.FailedInput{{Name: "input 2", Error: "unexpected EOF"}}}}}
+	if last := reports[len(reports)-1]; !reflect.DeepEqual(last, want) || len(q.options) != 1 || !q.options["map:run low"] {
+		t.Errorf("the last report is %+v, and the calls had the options %v", last, q.options)
 	}
 }
 

@@ -16,8 +16,6 @@ func MapGroup(run string) string { return "map:" + run }
 
 // mapReporter is the state of what a run tells the cluster about itself.
 type mapReporter struct {
-	// group is empty if the cluster is being upgraded from a build without groups.
-	group       string
 	lastFailure string
 	failures    failureList
 	sent        wire.MapReport
@@ -39,15 +37,12 @@ func (r *mapRun) currentReport(status string) wire.MapReport {
 	return report
 }
 
-// announce sends the run's first report, whose answer tells whether the cluster has groups.
+// announce sends the run's first report.
 func (r *mapRun) announce(ctx context.Context) error {
 	r.reporter.sent = r.currentReport(wire.MapRunning)
 	r.reporter.sentAt = time.Now()
 	err := r.persist(ctx, func() error { return r.client.ReportMap(ctx, r.Call.App, MapGroup(r.Run), r.reporter.sent) })
-	switch {
-	case err == nil, refusedWith(err, wire.CodeLimit): // a resumed run may be about to free the quota
-		r.reporter.group = MapGroup(r.Run)
-	case !refusedWith(err, wire.CodeNotFound, wire.CodeConflict):
+	if err != nil && !refusedWith(err, wire.CodeLimit) { // a resumed run may be about to free the quota
 		return fmt.Errorf("announce the run: %w", err)
 	}
 	return nil
@@ -70,7 +65,7 @@ func (r *mapRun) reportIfDue(ctx context.Context) {
 	p := &r.reporter
 	report, age := r.currentReport(wire.MapRunning), time.Since(p.sentAt)
 	due := age >= reportHeartbeat || age >= reportInterval && report != p.sent
-	if p.group == "" || p.sending || !due {
+	if p.sending || !due {
 		return
 	}
 	p.sending = true
@@ -100,7 +95,5 @@ func (r *mapRun) reportEnd(ctx context.Context, complete bool) {
 	if complete {
 		status = wire.MapFinished
 	}
-	if r.reporter.group != "" {
-		_ = r.sendReport(ctx, r.currentReport(status)) // the time of the one before shows that the run has gone
-	}
+	_ = r.sendReport(ctx, r.currentReport(status)) // the time of the one before shows that the run has gone
 }

@@ -228,7 +228,7 @@ func (r *mapRun) submitTogether(ctx context.Context, calls []*mapCall, key strin
 	for _, c := range calls {
 		in.Calls = append(in.Calls, wire.Submission{
 			ID: c.id, Name: c.input.InputName, ContentType: c.input.ContentType, Body: c.input.Body, Input: c.input.Object, Output: c.input.Output,
-			CallOptions: wire.CallOptions{Group: r.reporter.group, Priority: r.Priority},
+			CallOptions: wire.CallOptions{Group: MapGroup(r.Run), Priority: r.Priority},
 		})
 	}
 	var out *wire.Submitted
@@ -269,7 +269,7 @@ func (r *mapRun) upload(ctx context.Context, c *mapCall, key string, alone bool)
 		}
 		call.Open = func() (io.ReadCloser, error) { return t.open(&c.input) }
 		_, err := r.client.Submit(t.ctx, &call, AsyncOptions{
-			Key: key, Watched: true, InputName: c.input.InputName, Output: c.input.Output, Group: r.reporter.group, Priority: r.Priority,
+			Key: key, Watched: true, InputName: c.input.InputName, Output: c.input.Output, Group: MapGroup(r.Run), Priority: r.Priority,
 		})
 		unreadable, err = t.end(err)
 		return err

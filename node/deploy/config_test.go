@@ -9,7 +9,7 @@ import (
 	"github.com/covey-dev/covey/internal/feature"
 )
 
-func TestStrictResultsWaitUntilEveryNodeKnowsThem(t *testing.T) {
+func TestInheritedGroupsWaitUntilEveryNodeKnowsThem(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)
 	s.Node("a")
@@ -27,11 +27,11 @@ func TestStrictResultsWaitUntilEveryNodeKnowsThem(t *testing.T) {
 		return p.Staged[slices.IndexFunc(p.Staged, func(op *clusterpb.Deploy) bool { return op.GetName() == "f" })].GetConfig()
 	}
 
-	older := slices.DeleteFunc(slices.Clone(feature.Known()), func(name string) bool { return strings.HasSuffix(name, ".strict_results") })
+	older := slices.DeleteFunc(slices.Clone(feature.Known()), func(name string) bool { return strings.HasSuffix(name, ".inherits_group") })
 	if missing := feature.Missing(feature.Used(plannedWith(older)), older); missing != nil {
 		t.Errorf("during an upgrade, a deploy needs %v", missing)
 	}
-	if !plannedWith(feature.Known()).GetStrictResults() {
-		t.Error("after the upgrade, a new version lacks strict results")
+	if cfg := plannedWith(feature.Known()); !cfg.GetInheritsGroup() || !cfg.GetStrictResults() {
+		t.Errorf("after the upgrade, a new version has %v", cfg)
 	}
 }

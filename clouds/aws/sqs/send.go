@@ -119,7 +119,7 @@ func (q queue) event(r *aws.Request, in sendMessageBatchRequestEntry) (publish.E
 			e.Dedup = e.Key + " " + e.Dedup
 		}
 	}
-	if q.fair && e.Key != "" {
+	if !q.GetOrdered() && e.Key != "" { // the MessageGroupId names a group, and not an ordering key
 		if err := wire.CheckGroup(e.Key); err != nil {
 			return e, errInvalid.New("MessageGroupId is not valid: %v.", err)
 		}

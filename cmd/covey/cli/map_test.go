@@ -51,6 +51,7 @@ func fakeMapping(mux *http.ServeMux) {
 		}
 		writeJSON(w, 200, wire.Submitted{})
 	})
+	mux.HandleFunc("PUT /v1/apps/batch/groups/{group}/map", func(http.ResponseWriter, *http.Request) {})
 	mux.HandleFunc("POST /v1/apps/batch/invocations/lookup", func(w http.ResponseWriter, r *http.Request) {
 		var in wire.InvocationLookup
 		_ = json.NewDecoder(r.Body).Decode(&in)

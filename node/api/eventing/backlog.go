@@ -294,10 +294,10 @@ func (s *Messages) browse(c *rest.Request) error {
 	return c.Reply(http.StatusOK, out)
 }
 
-// browseCause is browseGroup for the messages with one cause, unless that is empty. Only its last page is empty.
+// browseCause is Browse for the messages with one cause, unless that is empty. Only its last page is empty.
 func (s *Messages) browseCause(ctx context.Context, req *eventspb.BrowseRequest, cause string) (*eventspb.BrowseResponse, error) {
 	for {
-		page, err := s.browseGroup(ctx, req)
+		page, err := s.Events.Browse(ctx, req)
 		all := page.GetMessages()
 		if cause == "" || len(all) == 0 {
 			return page, err
@@ -311,15 +311,6 @@ func (s *Messages) browseCause(ctx context.Context, req *eventspb.BrowseRequest,
 			return page, nil
 		}
 	}
-}
-
-// browseGroup is Browse, but also right with a leader of an older build. That ignores the group, and has no message with one.
-func (s *Messages) browseGroup(ctx context.Context, req *eventspb.BrowseRequest) (*eventspb.BrowseResponse, error) {
-	page, err := s.Events.Browse(ctx, req)
-	if first := page.GetMessages(); req.GetGroup() != "" && len(first) > 0 && first[0].GetMessage().GetGroup() != req.GetGroup() {
-		return &eventspb.BrowseResponse{}, nil
-	}
-	return page, err
 }
 
 func (s *Messages) storedOf(ctx context.Context, m *eventspb.Stored, room *pageBudget) wire.StoredEvent {

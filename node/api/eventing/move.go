@@ -58,9 +58,7 @@ func (s *Messages) redrive(c *rest.Request) error {
 		if err != nil {
 			return err
 		}
-		if info.GetDead() > moveStep { // nodes of every build can apply a single step
-			op.Span = &eventspb.Span{Until: info.GetNewest(), Limit: moveStep}
-		}
+		op.Span = &eventspb.Span{Until: info.GetNewest(), Limit: moveStep}
 	}
 	return s.move(c, true, &eventspb.Txn{Redrives: []*eventspb.Redrive{op}}, op.GetSpan())
 }
