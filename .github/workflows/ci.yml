@@ -26,17 +26,31 @@ jobs:
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: make audit
-  checks:
+  commands:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 5
+    outputs:
+      list: ${{ steps.list.outputs.list }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      # Each night, the parts of `make test-all` run side by side.
+      - id: list
+        run: |
+          list='[".ci/run"]'
+          if [ "$GITHUB_EVENT_NAME" = schedule ]; then
+            list=$(PART=list scripts/test-all | jq -Rnc '[inputs | "make test-all PART=" + .]')
+          fi
+          echo "list=$list" >>"$GITHUB_OUTPUT"
+  checks:
+    needs: commands
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
     strategy:
       fail-fast: false
       matrix:
-        # Each night, the parts of `make test-all` run side by side.
-        command: >-
-          ${{ fromJSON(github.event_name == 'schedule'
-          && '["make test test-e2e RACE=1", "make test-integration RACE=1", "make test-vm"]'
-          || '[".ci/run"]') }}
+        command: ${{ fromJSON(needs.commands.outputs.list) }}
     # The checks need root on Debian, and create namespaces, cgroups and mounts.
     container:
       image: golang:1.26-bookworm
@@ -51,12 +65,11 @@ jobs:
           path: |
             /go/pkg/mod
             ~/.cache/go-build
-          key: go-${{ hashFiles('go.sum', 'internal/tools/go.sum') }}
-          restore-keys: go-
+          key: go-${{ matrix.command }}-${{ github.sha }}
+          restore-keys: go-${{ matrix.command }}-
       # scripts/install-test-deps takes the programs that Debian lacks from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: scripts/install-test-deps
       - run: ${{ matrix.command }}
