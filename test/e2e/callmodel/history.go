@@ -36,11 +36,15 @@ func (h History) Check() error {
 			records[i].Events = r.Events[1:] // an interrupted request may leave out any call
 		}
 	}
-	// Few unanswered requests take effect, and each doubles the search, so it first tries to do with few.
-	s := search{records: records}
-	for s.limited = true; s.limited; s.limit++ {
-		s.seen, s.limited = map[move]bool{}, false
-		if s.from(position{state{disturbed: h.Disturbed}, string(make([]byte, len(records)))}) {
+	// Most histories need no attempt to fail with its instance. The search is much quicker without that step.
+	starts := []state{{}}
+	if h.Disturbed {
+		starts = []state{{}, {disturbed: true}, {disturbed: true, instancesFail: true}}
+	}
+	var s search
+	for _, start := range starts {
+		s = search{records: records, seen: map[move]bool{}}
+		if s.from(position{start, string(make([]byte, len(records)))}) {
 			return nil
 		}
 	}
@@ -87,9 +91,6 @@ type move struct {
 type search struct {
 	records []Record
 	seen    map[move]bool
-	// limit is how many unanswered requests may take effect, and limited says whether that has ruled out a move.
-	limit   int
-	limited bool
 	// stuck is the record with the latest end that a position had to explain next.
 	stuck    int
 	stuckEnd int64
@@ -98,15 +99,11 @@ type search struct {
 // from reports whether all answered records can be explained from a position.
 func (s *search) from(p position) bool {
 	var open []int
-	used := 0
 	deadline := int64(Unanswered) // an event that starts after the end of an open record cannot come next
 	for i, r := range s.records {
 		if int(p.done[i]) < len(r.Events) && r.Start < deadline {
 			open = append(open, i)
 			deadline = min(deadline, r.End)
-		}
-		if r.End == Unanswered && p.done[i] > 0 {
-			used++
 		}
 	}
 	if deadline == Unanswered {
@@ -116,14 +113,7 @@ func (s *search) from(p position) bool {
 	if deadline > s.stuckEnd {
 		s.stuck, s.stuckEnd = open[0], deadline
 	}
-	for _, i := range open {
-		if s.records[i].End == Unanswered && p.done[i] == 0 && used == s.limit {
-			s.limited = true
-		} else if s.try(move{p, i}) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(open, func(i int) bool { return s.try(move{p, i}) })
 }
 
 // try makes a move after any number of the cluster's own steps. It leaves out the steps

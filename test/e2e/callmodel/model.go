@@ -38,8 +38,8 @@ func (c *call) due() bool     { return c.status == Waiting && !c.Parked && !c.st
 // state is comparable, and passed by value.
 type state struct {
 	calls [MaxCalls + 1]call
-	// disturbed is [History.Disturbed].
-	disturbed bool
+	// Both hold if [History.Disturbed] is set.
+	disturbed, instancesFail bool
 }
 
 // enqueue puts a call at the end of the queue.
@@ -121,7 +121,10 @@ func (s state) steps(id ID) (next []state) {
 			next = append(next, s.endAttempt(id, FinalError))
 		}
 		c.run, c.outcome = 0, 0
-		next = append(next, s.endAttempt(id, 0), s.endAttempt(id, FinalError))
+		next = append(next, s.endAttempt(id, 0))
+	}
+	if s.instancesFail {
+		next = append(next, s.endAttempt(id, FinalError))
 	}
 	return next
 }
