@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"fmt"
+	"iter"
 	"slices"
 	"strconv"
 	"time"
@@ -91,8 +92,7 @@ func (l *leader) countsOf(ctx context.Context, req *eventspb.CountGroupRequest, 
 	var info *eventspb.GroupInfo
 	var readErr error
 	err := l.leases.do(ctx, func() { // so that no lease is granted between the two counts
-		id, info, readErr = l.store.Group(req.GetApp(), req.GetGroup())
-		l.leases.addRunning(id, info)
+		id, info, readErr = l.store.Group(req.GetApp(), req.GetGroup(), l.leases.countedIn)
 		if id == waiterGroup {
 			info.Running -= min(info.GetRunning(), uint64(l.leases.waiters[id]))
 		}
@@ -103,17 +103,15 @@ func (l *leader) countsOf(ctx context.Context, req *eventspb.CountGroupRequest, 
 	return id, info, readErr
 }
 
-// addRunning moves a group's leased messages from the waiting ones, where the store counts them, to the running ones.
-func (l *leaseManager) addRunning(group uint64, info *eventspb.GroupInfo) {
-	for _, queue := range info.GetQueues() {
+// countedIn is a [store.Leases].
+func (l *leaseManager) countedIn(queue string, group uint64) iter.Seq2[uint64, uint32] {
+	return func(yield func(uint64, uint32) bool) {
 		for _, seq := range l.leased(queue, group) {
-			if !l.queues[queue].leases[seq].uncounted {
-				info.Running++
+			if c := l.queues[queue].leases[seq]; !c.uncounted && !yield(seq, c.attempt) {
+				return
 			}
 		}
 	}
-	info.Running = min(info.GetRunning(), info.GetWaiting()) // the store learns of a settlement first
-	info.Waiting -= info.GetRunning()
 }
 
 func drainedName(group uint64) string { return strconv.FormatUint(group, 10) }
@@ -151,7 +149,7 @@ func (l *leader) leasedFor(ctx context.Context, req *eventspb.BrowseRequest) ([]
 	if req.GetGroup() != "" {
 		_, app, _, _ := events.Split(req.GetQueue()) // a malformed name has no messages
 		var err error
-		group, _, err = l.store.Group(app, req.GetGroup())
+		group, _, err = l.store.Group(app, req.GetGroup(), nil)
 		if group == 0 || err != nil {
 			return nil, err
 		}

@@ -3,6 +3,8 @@ package broker
 import (
 	"context"
 	"fmt"
+	"iter"
+	"maps"
 	"math"
 	"sync"
 	"testing"
@@ -158,6 +160,58 @@ func TestReplacedDeadLetterCannotBeRedriven(t *testing.T) {
 		o.do(&eventspb.Txn{Redrives: []*eventspb.Redrive{{Queue: placedQueue}}})
 		o.expect("-")
 		o.expectCounts("0 0 1 1 0")
+	})
+}
+
+func TestRedrivenMessageIsReplaced(t *testing.T) {
+	for _, failsAgain := range []bool{false, true} {
+		t.Run(fmt.Sprint("fails again ", failsAgain), func(t *testing.T) {
+			inOffice(t, ordered, func(o *office) {
+				redrive := &eventspb.Txn{Redrives: []*eventspb.Redrive{{Queue: placedQueue}}}
+				o.submit("v1", "doc", false)
+				o.report(o.expect("v1")[0], eventspb.Verdict_VERDICT_DEAD)
+				o.do(redrive)
+				v1 := o.expect("v1")[0]
+				if failsAgain {
+					o.report(v1, eventspb.Verdict_VERDICT_DEAD)
+					o.submit("v2", "doc", true)
+					o.do(redrive)
+				} else {
+					o.submit("v2", "doc", true)
+					o.expect("-")
+					o.report(v1, eventspb.Verdict_VERDICT_RETRY)
+				}
+				o.finish(o.expect("v2 -")...)
+				o.expect("-")
+			})
+		})
+	}
+}
+
+func TestRepeatedAppendIsKnownAfterItsSuccessorWasCancelled(t *testing.T) {
+	inOffice(t, ordered, func(o *office) {
+		o.submit("v1", "doc", false)
+		o.finish(o.expect("v1")...)
+		o.submit("v2", "doc", true)
+		o.cancelSeqs(2)
+		if got := o.submit("v1", "doc", false); got != "v1" {
+			o.Errorf("the repetition was answered with %s", got)
+		}
+		o.expect("-")
+		o.submit("v3", "doc", false)
+		o.expect("v3")
+	})
+}
+
+func TestSettledMessageDoesNotCountAsRunningBeforeItsLeaseEnds(t *testing.T) {
+	inOffice(t, ordered, func(o *office) {
+		o.submit("a", "", false)
+		o.finish(o.expect("a")...)
+		o.submit("b", "", false)
+		stale := func(string, uint64) iter.Seq2[uint64, uint32] { return maps.All(map[uint64]uint32{1: 1}) }
+		if _, n, err := o.store.Group("app", "g", stale); err != nil || n.GetWaiting() != 1 || n.GetRunning() != 0 {
+			o.Errorf("the group has %v, %v", n, err)
+		}
 	})
 }
 

@@ -63,7 +63,7 @@ func (l *leader) survey(ctx context.Context, req *eventspb.SurveyRequest) (*even
 	if queues := req.GetQueues(); req.GetGroup() != "" && len(queues) > 0 {
 		_, app, _, _ := events.Split(queues[0]) // a malformed name has no messages
 		var err error
-		if group, _, err = l.store.Group(app, req.GetGroup()); err != nil {
+		if group, _, err = l.store.Group(app, req.GetGroup(), nil); err != nil {
 			return nil, err
 		}
 	}
@@ -127,17 +127,10 @@ func (l *leader) listGroups(ctx context.Context, req *eventspb.ListGroupsRequest
 	if err := l.beginCount(ctx); err != nil {
 		return nil, err
 	}
-	res, err := l.store.Groups(req)
-	if err != nil {
-		return nil, err
-	}
-	err = l.leases.do(ctx, func() {
-		for _, g := range res.GetGroups() {
-			l.leases.addRunning(g.GetId(), g.GetInfo())
-		}
-	})
-	if err != nil {
+	var res *eventspb.ListGroupsResponse
+	var readErr error
+	if err := l.leases.do(ctx, func() { res, readErr = l.store.Groups(req, l.leases.countedIn) }); err != nil {
 		return nil, err // the posted function may still write res
 	}
-	return res, nil
+	return res, readErr
 }

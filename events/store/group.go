@@ -1,6 +1,7 @@
 package store
 
 import (
+	"iter"
 	"slices"
 
 	"github.com/covey-dev/covey/events"
@@ -199,17 +200,39 @@ func (v *view) eachItemOfGroup(keyspace uint64, req *eventspb.RangeRequest, f fu
 	})
 }
 
-// Group returns the ID and the counts of an app's group. The ID is 0 if there is none. It reports leased
-// messages as waiting, which the leader corrects.
-func (st *Store) Group(app, name string) (id uint64, info *eventspb.GroupInfo, err error) {
+// Group returns the ID and the counts of an app's group. The ID is 0 if there is none. If leases is nil, all
+// live messages count as waiting.
+func (st *Store) Group(app, name string, leases Leases) (id uint64, info *eventspb.GroupInfo, err error) {
 	info = &eventspb.GroupInfo{}
 	err = st.read(func(v *view) {
 		id = v.groupID(events.Name(events.KindResult, app, ""), name)
-		info = v.groupInfo(id)
+		info = v.countGroup(id, leases)
 	})
 	return id, info, err
 }
 
+// Leases yields the sequence numbers and attempts of the messages of a queue that are leased, and that a group counts.
+type Leases func(queue string, group uint64) iter.Seq2[uint64, uint32]
+
+// countGroup counts a message as running if it is leased. A lease outlasts its settlement for a moment, and then does not count.
+func (v *view) countGroup(id uint64, leases Leases) *eventspb.GroupInfo {
+	info := v.groupInfo(id)
+	if leases == nil {
+		return info
+	}
+	for _, queue := range info.GetQueues() {
+		list := v.queue(queue).GetWaiting().GetId()
+		for seq, attempt := range leases(queue, id) {
+			if h, _ := v.message(list, seq); h.GetGroup() == id && h.GetAttempt() == attempt {
+				info.Running++
+				info.Waiting--
+			}
+		}
+	}
+	return info
+}
+
+// groupInfo counts all live messages as waiting.
 func (v *view) groupInfo(id uint64) *eventspb.GroupInfo {
 	g := &storepb.Group{}
 	v.read(groups, number(nil, id), g)
@@ -241,12 +264,12 @@ func (st *Store) Unfinished(id uint64) (n uint64, err error) {
 }
 
 // Groups is [Store.Group] for a page of an app's groups.
-func (st *Store) Groups(req *eventspb.ListGroupsRequest) (*eventspb.ListGroupsResponse, error) {
+func (st *Store) Groups(req *eventspb.ListGroupsRequest, leases Leases) (*eventspb.ListGroupsResponse, error) {
 	res := &eventspb.ListGroupsResponse{}
 	err := st.read(func(v *view) {
 		results := events.Name(events.KindResult, req.GetApp(), "")
 		add := func(name string, id uint64) {
-			res.Groups = append(res.Groups, &eventspb.NamedGroup{Name: name, Id: id, Info: v.groupInfo(id)})
+			res.Groups = append(res.Groups, &eventspb.NamedGroup{Name: name, Id: id, Info: v.countGroup(id, leases)})
 		}
 		if names := req.GetNames(); len(names) > 0 {
 			for _, name := range names[:min(len(names), pageEntries)] {

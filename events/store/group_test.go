@@ -19,7 +19,7 @@ func inGroup(queue, id, group string) *eventspb.Append {
 
 func (l *fixture) expectCounts(when, app string, want *eventspb.GroupInfo) {
 	l.t.Helper()
-	if _, got, err := l.Group(app, "g"); !proto.Equal(got, want) || err != nil {
+	if _, got, err := l.Group(app, "g", nil); !proto.Equal(got, want) || err != nil {
 		l.t.Fatalf("%s, the group has %v, %v; want %v", when, got, err, want)
 	}
 }

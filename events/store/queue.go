@@ -52,7 +52,7 @@ func (w *writeTxn) enqueue(a *eventspb.Append, l *storepb.Envelope) *eventspb.Re
 	}
 	receipt := &eventspb.Receipt{Seq: q.GetLast(), Id: l.GetId()}
 	if a.GetReplace() != nil {
-		w.takeOverKey(q.GetId(), a.GetDedup(), receipt)
+		w.takeOverKey(q.GetId(), a, receipt)
 	}
 	if freed {
 		w.overwriteDedup(q.GetId(), repeat, receipt)

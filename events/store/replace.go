@@ -20,7 +20,7 @@ func (w *writeTxn) replace(a *eventspb.Append, id string, q *storepb.Queue) {
 		return
 	}
 	// The key may belong to a message that is newer than the leader's look at it. Only one of this transaction is surely not leased.
-	owner := w.findDuplicate(q.GetId(), a.GetDedup()).GetSeq()
+	owner := w.holder(q, a.GetDedup())
 	if slices.ContainsFunc(w.out.GetReceipts(), func(r *eventspb.Receipt) bool { return r.GetSeq() == owner && !r.GetDuplicate() }) {
 		waiting = append(waiting, owner)
 	}
@@ -63,11 +63,11 @@ func (st *Store) WithReplaceKey(queue, key string) (seqs []uint64, err error) {
 	return seqs, err
 }
 
-// Original returns the sequence number of the message that a dedup key stands for, or 0. That message may be gone.
+// Original returns the sequence number of the message that a dedup key stands for, or 0.
 func (st *Store) Original(queue, dedup string) (seq uint64, err error) {
 	err = st.read(func(v *view) {
 		if q := v.queue(queue); q != nil {
-			seq = v.findDuplicate(q.GetId(), dedup).GetSeq()
+			seq = v.holder(q, dedup)
 		}
 	})
 	return seq, err
