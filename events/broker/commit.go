@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
@@ -73,6 +75,9 @@ func (c *commitClient) send(ctx context.Context, txn *eventspb.Txn, size int) (*
 	}
 	switch r := l.result.GetResult().(type) {
 	case *eventspb.TxnResult_Outcome:
+		if l.maybeApplied {
+			claimOwn(txn, r.Outcome)
+		}
 		return r.Outcome, nil
 	case *eventspb.TxnResult_Refusal:
 		if l.maybeApplied {
@@ -82,6 +87,17 @@ func (c *commitClient) send(ctx context.Context, txn *eventspb.Txn, size int) (*
 		return nil, refusal(r.Refusal)
 	default:
 		return nil, l.err
+	}
+}
+
+// claimOwn corrects the outcome of a repeated attempt: a message is no duplicate of what an earlier attempt has stored for it.
+func claimOwn(txn *eventspb.Txn, out *eventspb.Outcome) {
+	receipts := out.GetReceipts()
+	for i, a := range txn.GetAppends()[:min(len(receipts), len(txn.GetAppends()))] {
+		var m eventspb.Message
+		if proto.Unmarshal(a.GetMessage(), &m) == nil && m.GetId() == receipts[i].GetId() {
+			receipts[i].Duplicate = false
+		}
 	}
 }
 

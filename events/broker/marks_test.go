@@ -215,6 +215,21 @@ func TestSettledMessageDoesNotCountAsRunningBeforeItsLeaseEnds(t *testing.T) {
 	})
 }
 
+func TestCommitThatItsNodeRepeatsIsNoDuplicateOfItself(t *testing.T) {
+	inOffice(t, ordered, func(o *office) {
+		txn := new(eventspb.Txn)
+		for _, id := range []string{"first", "second"} {
+			txn.Appends = append(txn.Appends, &eventspb.Append{Queue: placedQueue, Dedup: "k", Message: events.Encode(&eventspb.Message{Id: id})})
+		}
+		o.do(txn) // the attempt whose answer is lost
+		out := o.do(txn)
+		claimOwn(txn, out)
+		if r := out.GetReceipts(); r[0].GetDuplicate() || !r[1].GetDuplicate() {
+			o.Errorf("the receipts are %v", r)
+		}
+	})
+}
+
 func TestCancellingFreesTheDedupKey(t *testing.T) {
 	inOffice(t, ordered, func(o *office) {
 		expect := func(id, want string) {
