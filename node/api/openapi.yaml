@@ -5180,11 +5180,11 @@ components:
       properties:
         oldest_ms: {description: '`oldest_ms` is the age of the oldest of those.', type: number}
         start: {format: date-time, type: string}
-        unfinished:
-          description: '`unfinished` counts the messages that are waiting or running.'
+        waiting:
+          description: '`waiting` counts the messages that are waiting, and also the running ones.'
           minimum: 0
           type: integer
-      required: [start, unfinished, oldest_ms]
+      required: [start, waiting, oldest_ms]
       type: object
     Digests:
       description: Digests is a list of blobs.

@@ -112,8 +112,8 @@ type FailedAttempt struct {
 // Depth describes a queue during one minute. Each figure is the highest of its samples.
 type Depth struct {
 	Start time.Time `json:"start"`
-	// Unfinished counts the messages that are waiting or running.
-	Unfinished uint64 `json:"unfinished"`
+	// Unfinished counts the messages that are waiting, and also the running ones.
+	Unfinished uint64 `json:"waiting"`
 	// Oldest is the age of the oldest of those.
 	Oldest Duration `json:"oldest_ms"`
 }
