@@ -882,6 +882,8 @@ type VersionConfig struct {
 	StrictResults bool `protobuf:"varint,528,opt,name=strict_results,json=strictResults,proto3" json:"strict_results,omitempty"`
 	// What a call submits within its app inherits the call's group. A deploy sets it.
 	InheritsGroup bool `protobuf:"varint,529,opt,name=inherits_group,json=inheritsGroup,proto3" json:"inherits_group,omitempty"`
+	// The handler gets each value with the type that it was sent with, or the call fails. A deploy sets it.
+	ExactValues   bool `protobuf:"varint,530,opt,name=exact_values,json=exactValues,proto3" json:"exact_values,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1332,6 +1334,13 @@ func (x *VersionConfig) GetStrictResults() bool {
 func (x *VersionConfig) GetInheritsGroup() bool {
 	if x != nil {
 		return x.InheritsGroup
+	}
+	return false
+}
+
+func (x *VersionConfig) GetExactValues() bool {
+	if x != nil {
+		return x.ExactValues
 	}
 	return false
 }
@@ -3492,7 +3501,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x04Blob\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12#\n" +
-	"\runpacked_size\x18\x03 \x01(\x04R\funpackedSize\"\xf3\x12\n" +
+	"\runpacked_size\x18\x03 \x01(\x04R\funpackedSize\"\x97\x13\n" +
 	"\rVersionConfig\x12\x18\n" +
 	"\aruntime\x18\x01 \x01(\tR\aruntime\x12\x12\n" +
 	"\x04base\x18\x16 \x01(\tR\x04base\x12\x18\n" +
@@ -3563,7 +3572,8 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x12timeout_is_default\x18\x8e\x04 \x01(\bR\x10timeoutIsDefault\x12\x1b\n" +
 	"\bpipefail\x18\x8f\x04 \x01(\bR\bpipefail\x12&\n" +
 	"\x0estrict_results\x18\x90\x04 \x01(\bR\rstrictResults\x12&\n" +
-	"\x0einherits_group\x18\x91\x04 \x01(\bR\rinheritsGroup\x1a9\n" +
+	"\x0einherits_group\x18\x91\x04 \x01(\bR\rinheritsGroup\x12\"\n" +
+	"\fexact_values\x18\x92\x04 \x01(\bR\vexactValues\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +

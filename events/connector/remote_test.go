@@ -298,6 +298,7 @@ func TestEveryFieldOfADeliveryCrossesOrIsWithheld(t *testing.T) {
 	want.Message.Barrier = false                                        // only a built-in queue can honor it
 	want.Message.Group, want.Message.Priority, want.WaitedMs = "", 0, 0 // only a built-in queue takes turns
 	want.Unhurried = false                                              // only the cluster commits outcomes together
+	want.Postponements = 0                                              // only a built-in queue delays without an attempt
 	// A connector must not name blobs or objects, which the node would read and write for it.
 	want.Message.Pieces, want.Message.Sha256, want.Message.Input, want.Message.Output = nil, nil, nil, nil
 	if err != nil || !proto.Equal(got.Tasks[0].Delivery, want) {

@@ -1177,7 +1177,9 @@ type Settle struct {
 	// How a message that is done has ended.
 	Ending Ending `protobuf:"varint,11,opt,name=ending,proto3,enum=covey.events.v1.Ending" json:"ending,omitempty"`
 	// If set, the message's next deliveries add to this Delivery.waited_ms.
-	WaitedMs      int64 `protobuf:"varint,12,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`
+	WaitedMs int64 `protobuf:"varint,12,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`
+	// The handler has run, and has asked for this release; see Delivery.postponements.
+	Postponed     bool `protobuf:"varint,40,opt,name=postponed,proto3" json:"postponed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1296,6 +1298,13 @@ func (x *Settle) GetWaitedMs() int64 {
 	return 0
 }
 
+func (x *Settle) GetPostponed() bool {
+	if x != nil {
+		return x.Postponed
+	}
+	return false
+}
+
 // Delivery is a leased message.
 type Delivery struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -1318,6 +1327,8 @@ type Delivery struct {
 	WaitedMs int64 `protobuf:"varint,9,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`
 	// Nothing seems to wait for this call's end, so its outcome may wait briefly to share a commit.
 	Unhurried bool `protobuf:"varint,10,opt,name=unhurried,proto3" json:"unhurried,omitempty"`
+	// How often the handler has run and asked for a delay that used no attempt.
+	Postponements uint32 `protobuf:"varint,40,opt,name=postponements,proto3" json:"postponements,omitempty"`
 	// The position in the stream that a subscription copied the message from, or 0.
 	Position      uint64 `protobuf:"varint,120,opt,name=position,proto3" json:"position,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1422,6 +1433,13 @@ func (x *Delivery) GetUnhurried() bool {
 		return x.Unhurried
 	}
 	return false
+}
+
+func (x *Delivery) GetPostponements() uint32 {
+	if x != nil {
+		return x.Postponements
+	}
+	return 0
 }
 
 func (x *Delivery) GetPosition() uint64 {
@@ -4191,6 +4209,8 @@ type Stored struct {
 	Mark *Mark `protobuf:"bytes,18,opt,name=mark,proto3" json:"mark,omitempty"`
 	// See Append.uncounted.
 	Uncounted bool `protobuf:"varint,19,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
+	// See Delivery.postponements.
+	Postponements uint32 `protobuf:"varint,40,opt,name=postponements,proto3" json:"postponements,omitempty"`
 	// The position in the stream that a subscription copied the message from, or 0.
 	Position      uint64 `protobuf:"varint,120,opt,name=position,proto3" json:"position,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -4360,6 +4380,13 @@ func (x *Stored) GetUncounted() bool {
 	return false
 }
 
+func (x *Stored) GetPostponements() uint32 {
+	if x != nil {
+		return x.Postponements
+	}
+	return 0
+}
+
 func (x *Stored) GetPosition() uint64 {
 	if x != nil {
 		return x.Position
@@ -4449,7 +4476,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x05token\x18\xc8\x01 \x01(\tR\x05token\x12\x1d\n" +
 	"\texclusive\x18\xb4\x01 \x01(\bR\texclusive\x12\x11\n" +
 	"\x03job\x18\xb5\x01 \x01(\bR\x03job\x12\x15\n" +
-	"\x05fence\x18\xb6\x01 \x01(\x04R\x05fence\"\x85\x03\n" +
+	"\x05fence\x18\xb6\x01 \x01(\x04R\x05fence\"\xa3\x03\n" +
 	"\x06Settle\x12,\n" +
 	"\x05lease\x18\x01 \x01(\v2\x16.covey.events.v1.LeaseR\x05lease\x122\n" +
 	"\averdict\x18\x02 \x01(\x0e2\x18.covey.events.v1.VerdictR\averdict\x12\x19\n" +
@@ -4464,7 +4491,8 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	" \x01(\x11R\n" +
 	"extraCalls\x12/\n" +
 	"\x06ending\x18\v \x01(\x0e2\x17.covey.events.v1.EndingR\x06ending\x12\x1b\n" +
-	"\twaited_ms\x18\f \x01(\x03R\bwaitedMs\"\xe1\x02\n" +
+	"\twaited_ms\x18\f \x01(\x03R\bwaitedMs\x12\x1c\n" +
+	"\tpostponed\x18( \x01(\bR\tpostponed\"\x87\x03\n" +
 	"\bDelivery\x12,\n" +
 	"\x05lease\x18\x01 \x01(\v2\x16.covey.events.v1.LeaseR\x05lease\x122\n" +
 	"\amessage\x18\x02 \x01(\v2\x18.covey.events.v1.MessageR\amessage\x12\x19\n" +
@@ -4477,7 +4505,8 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x06age_ms\x18\x05 \x01(\x03R\x05ageMs\x12\x1b\n" +
 	"\twaited_ms\x18\t \x01(\x03R\bwaitedMs\x12\x1c\n" +
 	"\tunhurried\x18\n" +
-	" \x01(\bR\tunhurried\x12\x1a\n" +
+	" \x01(\bR\tunhurried\x12$\n" +
+	"\rpostponements\x18( \x01(\rR\rpostponements\x12\x1a\n" +
 	"\bposition\x18x \x01(\x04R\bposition\"\x8a\x01\n" +
 	"\x05Batch\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x129\n" +
@@ -4718,7 +4747,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x06newest\x18\x06 \x01(\x04R\x06newest\":\n" +
 	"\x06Cursor\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x1a\n" +
-	"\bposition\x18\x02 \x01(\x04R\bposition\"\xfd\x04\n" +
+	"\bposition\x18\x02 \x01(\x04R\bposition\"\xa3\x05\n" +
 	"\x06Stored\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x18\n" +
@@ -4741,7 +4770,8 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"replaceKey\x12\x1b\n" +
 	"\twaited_ms\x18\x11 \x01(\x03R\bwaitedMs\x12)\n" +
 	"\x04mark\x18\x12 \x01(\v2\x15.covey.events.v1.MarkR\x04mark\x12\x1c\n" +
-	"\tuncounted\x18\x13 \x01(\bR\tuncounted\x12\x1a\n" +
+	"\tuncounted\x18\x13 \x01(\bR\tuncounted\x12$\n" +
+	"\rpostponements\x18( \x01(\rR\rpostponements\x12\x1a\n" +
 	"\bposition\x18x \x01(\x04R\bposition*D\n" +
 	"\bPriority\x12\x13\n" +
 	"\x0fPRIORITY_NORMAL\x10\x00\x12\x11\n" +

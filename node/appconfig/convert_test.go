@@ -61,7 +61,7 @@ func TestEveryFunctionSettingIsStoredAndShown(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantSet(t, cfg, "env_names", "sealed_env", "inventory", "network_restricted", "affinity_cookie", "by_hand", "memory_is_default", "timeout_is_default", "pipefail", "strict_results", "inherits_group", "screened")
+	wantSet(t, cfg, "env_names", "sealed_env", "inventory", "network_restricted", "affinity_cookie", "by_hand", "memory_is_default", "timeout_is_default", "pipefail", "strict_results", "inherits_group", "exact_values", "screened")
 	cfg.EnvNames, spec.Env["a"] = []string{"a"}, wire.Redacted
 	if diff := cmp.Diff(spec, SpecOf(cfg)); diff != "" {
 		t.Errorf("sent (-) and shown (+) differ:\n%s", diff)

@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Older toolchains let a stranger crash an HTTP/2 server (GO-2026-6617) or exhaust its memory (GO-2026-6603).
+// Older toolchains let a stranger crash an HTTP server (GO-2026-6617, GO-2026-6859) or exhaust its memory (GO-2026-6603).
 // scripts/audit reads this line.
-const oldestSafeGo = "go1.26.10"
+const oldestSafeGo = "go1.26.12"
 
 // version is stamped in by the linker (see the Makefile) and never set otherwise.
 var version string

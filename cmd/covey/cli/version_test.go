@@ -16,7 +16,7 @@ func TestOnlyATagIsARelease(t *testing.T) {
 
 func TestVulnerableToolchainIsNamed(t *testing.T) {
 	t.Parallel()
-	for toolchain, vulnerable := range map[string]bool{"go1.26.8": true, "go1.26.9 X:nodwarf5": true, "go1.26.10": false, "go1.27.0": false, "devel": false} {
+	for toolchain, vulnerable := range map[string]bool{"go1.26.8": true, "go1.26.9 X:nodwarf5": true, "go1.26.11": true, "go1.26.12": false, "go1.27.0": false, "devel": false} {
 		if got := (buildInfo{Go: toolchain}).warning(); (got != "") != vulnerable {
 			t.Errorf("the warning for %s is %q", toolchain, got)
 		}

@@ -698,7 +698,9 @@ type Header struct {
 	HasSuccessor bool           `protobuf:"varint,30,opt,name=has_successor,json=hasSuccessor,proto3" json:"has_successor,omitempty"`
 	Mark         *eventspb.Mark `protobuf:"bytes,31,opt,name=mark,proto3" json:"mark,omitempty"`
 	// See Append.uncounted.
-	Uncounted     bool `protobuf:"varint,32,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
+	Uncounted bool `protobuf:"varint,32,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
+	// See Delivery.postponements.
+	Postponements uint32 `protobuf:"varint,40,opt,name=postponements,proto3" json:"postponements,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -899,6 +901,13 @@ func (x *Header) GetUncounted() bool {
 		return x.Uncounted
 	}
 	return false
+}
+
+func (x *Header) GetPostponements() uint32 {
+	if x != nil {
+		return x.Postponements
+	}
+	return 0
 }
 
 // Group counts the messages of an app that name one group.
@@ -1430,7 +1439,7 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\x05group\x18\n" +
 	" \x01(\tR\x05group\x125\n" +
 	"\bpriority\x18\v \x01(\x0e2\x19.covey.events.v1.PriorityR\bpriority\x12/\n" +
-	"\x06pieces\x18\xea\x03 \x03(\v2\x16.covey.events.v1.PieceR\x06pieces\"\xb1\x05\n" +
+	"\x06pieces\x18\xea\x03 \x03(\v2\x16.covey.events.v1.PieceR\x06pieces\"\xd7\x05\n" +
 	"\x06Header\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12(\n" +
@@ -1458,7 +1467,8 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\twaited_ms\x18\x14 \x01(\x03R\bwaitedMs\x12#\n" +
 	"\rhas_successor\x18\x1e \x01(\bR\fhasSuccessor\x12)\n" +
 	"\x04mark\x18\x1f \x01(\v2\x15.covey.events.v1.MarkR\x04mark\x12\x1c\n" +
-	"\tuncounted\x18  \x01(\bR\tuncounted\"\xeb\x01\n" +
+	"\tuncounted\x18  \x01(\bR\tuncounted\x12$\n" +
+	"\rpostponements\x18( \x01(\rR\rpostponements\"\xeb\x01\n" +
 	"\x05Group\x12\x14\n" +
 	"\x05scope\x18\x01 \x01(\x04R\x05scope\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12-\n" +
