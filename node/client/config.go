@@ -44,6 +44,9 @@ type Config struct {
 	// ResponseTimeout, if set, limits how long a request may stand still before its response begins. A synchronous call or a
 	// large upload waits for as long as its node answers other requests, up to an hour.
 	ResponseTimeout time.Duration
+	// SubmitTimeout, if set, limits how long a request that stores calls may go without progress, over all of its
+	// attempts. A deadline in the request's context overrides it. Either way, an attempt leaves a silent node after half of this time.
+	SubmitTimeout time.Duration
 	// MaxConns bounds the connections to one address, besides one for probes; 0 means no bound.
 	MaxConns int
 	// Warn, if set, receives the warning of a management request that succeeded, such as a node that

@@ -22,7 +22,7 @@ func (c *Client) SubmitPacked(ctx context.Context, app, function string, in wire
 	req := &request{
 		method: http.MethodPost, path: functionPath(app, function, "submissions"), header: http.Header{"Content-Type": {wire.PackedType}},
 		body: func() (io.Reader, error) { return bytes.NewReader(body), nil }, size: int64(len(body)),
-		idempotent: true, publishes: true, // a refusal of the repeat does not say whether the first attempt was stored
+		submits: true, idempotent: true, publishes: true, // a refusal of the repeat does not say whether the first attempt was stored
 	}
 	var out wire.Submitted
 	return &out, c.do(ctx, req, func(resp *http.Response) error { return readJSON(resp, &out) })

@@ -43,6 +43,8 @@ type request struct {
 	// publishes is set if another server may store the request's events. That server can refuse
 	// a retry without knowing whether it has stored the first attempt.
 	publishes bool
+	// submits is set if Config.SubmitTimeout applies.
+	submits bool
 	// repeated is set by do once an attempt may have run without an answer.
 	repeated bool
 }
@@ -67,6 +69,14 @@ func (c *Client) do(ctx context.Context, req *request, consume func(*http.Respon
 	if req.id == "" {
 		req.id = ulid.Make().String()
 	}
+	_, hasDeadline := ctx.Deadline()
+	limited := req.submits && c.cfg.SubmitTimeout > 0 && !hasDeadline
+	if limited && req.size <= confirmAbove { // a larger body makes progress for as long as its node is not silent
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, c.cfg.SubmitTimeout, errSilent)
+		defer cancel()
+	}
+	silences := 0
 	all := c.endpoints()  // Discover may replace them meanwhile
 	var tried []*endpoint // in this round over all endpoints
 	var lost error        // first lost response; if set, the request may have run
@@ -109,7 +119,11 @@ func (c *Client) do(ctx context.Context, req *request, consume func(*http.Respon
 		triedAll := attempt >= len(all)
 		// A node without a quorum has already waited for an election, so only others are worth trying.
 		lasting := answer.Code == wire.CodeNoQuorum || untrusted(err)
-		if lasting && triedAll || ctx.Err() != nil {
+		if errors.Is(err, errSilent) {
+			silences++
+		}
+		stalled := limited && silences > 1
+		if lasting && triedAll || stalled || ctx.Err() != nil {
 			again = false
 		}
 		if !again || attempt >= c.cfg.MaxAttempts || !c.waitToRetry(ctx, attempt, wait) {
@@ -207,8 +221,14 @@ func (c *Client) attempt(ctx context.Context, ep *endpoint, req *request, repeat
 			c.check(ep)
 		}
 	})
-	slow := func() bool { return large || req.invocation || req.longPoll || c.cfg.MaxConns > 0 && !connected.Load() }
-	resp, err := ep.send(hreq, slow, c.cfg.ResponseTimeout, cancel)
+	limited := req.submits && c.cfg.SubmitTimeout > 0
+	held := large || limited || req.invocation || req.longPoll
+	slow := func() bool { return held || c.cfg.MaxConns > 0 && !connected.Load() }
+	silence := c.cfg.ResponseTimeout
+	if limited {
+		silence = c.cfg.SubmitTimeout / 3 // the probe then takes half as long again
+	}
+	resp, err := ep.send(hreq, slow, silence, cancel)
 	overdue.Stop()
 	if err != nil {
 		if ctx.Err() == nil {

@@ -13,8 +13,8 @@ import (
 
 const (
 	// A request that waits is answered as soon as there is news. The first ones are short, so that a
-	// watcher soon sees what is no news, such as a delay that the handler has asked for.
-	firstWait, longestWait = time.Second, 30 * time.Second
+	// watcher soon sees what is no news, such as a delay that the handler has asked for. Load balancers commonly allow a response 15 s.
+	firstWait, longestWait = time.Second, 10 * time.Second
 	// These bound the pause after a request that has failed, or that a node has answered early without news.
 	minPollInterval, maxPollInterval = 20 * time.Millisecond, 2 * time.Second
 )
@@ -26,7 +26,7 @@ func (c *Client) WaitInvocation(ctx context.Context, app, id string) (*wire.Invo
 }
 
 // WatchInvocation is WaitInvocation, but passes unfinished statuses to goOn: the first, one after each failed
-// attempt, and one at least every 30 seconds. If goOn returns false, it returns that status.
+// attempt, and one at least every ten seconds. If goOn returns false, it returns that status.
 func (c *Client) WatchInvocation(ctx context.Context, app, id string, goOn func(*wire.Invocation) bool) (*wire.Invocation, error) {
 	query := url.Values{}
 	return follow(ctx, c, invocationPath(app, id), query, func(in *wire.Invocation) bool {

@@ -42,6 +42,8 @@ type stepError struct {
 	Type, Message string
 	Platform      bool
 	IDs           []string
+	NotStarted    bool
+	RetryID       string
 }
 
 // driver performs a step. It is safe for concurrent use.

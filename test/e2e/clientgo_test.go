@@ -37,6 +37,10 @@ func goDriver(t *testing.T, env []string) driver {
 		if err := json.Unmarshal(text, &g); err != nil {
 			return driverFailed(err)
 		}
+		own, cancel := context.WithCancel(context.WithoutCancel(ctx)) // the test's deadline would replace the client's default
+		defer cancel()
+		defer context.AfterFunc(ctx, cancel)()
+		ctx = own
 		if g.Options.Timeout > 0 {
 			var cancel context.CancelFunc
 			ctx, cancel = context.WithTimeout(ctx, time.Duration(g.Options.Timeout*float64(time.Second)))
@@ -44,7 +48,12 @@ func goDriver(t *testing.T, env []string) driver {
 		}
 		value, err := g.perform(ctx, c)
 		if err != nil {
-			return outcome{Error: goError(err)}
+			if unconfirmed, ok := errors.AsType[*caller.UnconfirmedError](err); ok {
+				return outcome{Error: &stepError{Type: "OutcomeUnknown", Message: err.Error(), Platform: true, RetryID: unconfirmed.RetryID}}
+			}
+			o.Error = goError(err)
+			o.Error.NotStarted = errors.Is(err, caller.ErrUnavailable)
+			return o
 		}
 		o.Value, _ = json.Marshal(value)
 		return o
@@ -62,6 +71,7 @@ type goOptions struct {
 	Priority, Key, Dedup   string
 	Replace, Each, Receipt bool
 	Delay, Timeout         float64
+	RetryID                string `json:"retry_id"`
 	Revision               *uint64
 }
 
@@ -76,6 +86,7 @@ func (o goOptions) ofCall() []caller.Option {
 	add(o.Priority != "", caller.WithPriority(caller.Priority(o.Priority)))
 	add(o.Key != "", caller.WithOrderKey(o.Key))
 	add(o.Dedup != "", caller.WithDedup(o.Dedup))
+	add(o.RetryID != "", caller.WithRetryID(o.RetryID))
 	add(o.Replace, caller.WithReplace())
 	add(o.Delay > 0, caller.WithDelay(time.Duration(o.Delay*float64(time.Second))))
 	return all

@@ -65,6 +65,7 @@ func TestIntegrationClientsConform(t *testing.T) {
 	}
 	t.Run("lost answers", func(t *testing.T) { testLostAnswers(t, c) })
 	t.Run("merging", func(t *testing.T) { testMerging(t, c) })
+	t.Run("patience", func(t *testing.T) { testPatience(t, c) })
 	t.Run("login", func(t *testing.T) { testLogin(t, c) })
 	t.Run("scopes", func(t *testing.T) { testScopes(t, c) })
 	t.Run("gunicorn", func(t *testing.T) { testGunicorn(t, c) })
@@ -84,6 +85,9 @@ func conformResults(u sdkUser) {
 	u.want(op("wait", id), fields{"progress": fields{"pages": 3}})
 	u.want(op("status", id), fields{"id": id, "function": "task", "status": "succeeded", "attempts": 1, "progress": fields{"pages": 3}, "priority": "normal"})
 	u.want(op("cancel", id), false)
+	for _, count := range []int{1, 200} { // a client gets these as headers
+		u.want(op("invoke", "task", fields{"headers": count}), fields{"headers": count})
+	}
 	large := fields{"text": strings.Repeat("x", 2<<20)}
 	u.want(op("invoke", "task", large), large)
 	u.want(op("wait", u.submit(large, nil)), large)

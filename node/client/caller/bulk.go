@@ -3,6 +3,7 @@ package caller
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -42,6 +43,9 @@ func (f *Function[In, Out]) SubmitAll(ctx context.Context, calls []Submission[In
 	for i, call := range calls {
 		input, err := json.Marshal(call.Input)
 		all[i] = encoded{input, optionsOf(opts, call.Options)}
+		if all[i].retryID != "" {
+			err = errRetryID
+		}
 		if err = errors.Join(err, all[i].validate()); err != nil {
 			return receipts, f.wrap("submit", fmt.Errorf("call %d: %w", i, err))
 		}
@@ -78,22 +82,36 @@ func nextRequest(calls []encoded) int {
 
 func (r *remote) submitAll(ctx context.Context, calls []encoded, receipts []Receipt) (refused []error, err error) {
 	if len(calls[0].input) > wire.MaxSubmittedBody {
-		receipts[0], err = r.submitAlone(ctx, calls[0].input, calls[0].options)
+		receipts[0], err = r.submitAlone(ctx, ulid.Make().String(), calls[0])
 		if errors.Is(err, ErrInvalid) {
 			return []error{err}, nil
 		}
 		return nil, err
 	}
-	return r.submitTogether(ctx, calls, receipts)
+	return r.submitTogether(ctx, newIDs(len(calls)), calls, receipts)
 }
 
+// newIDs returns ULIDs that sort in their order, and differ only in their last two characters.
+func newIDs(count int) []string {
+	// Unlike those of ulid.Make, the IDs of one millisecond do not follow each other, so no other request has this prefix.
+	prefix := keyOf(ulid.MustNew(ulid.Now(), rand.Reader).String())
+	ids := make([]string, count)
+	for i := range ids {
+		ids[i] = prefix + string([]byte{ulid.Encoding[i/32], ulid.Encoding[i%32]})
+	}
+	return ids
+}
+
+// keyOf returns the key of the request that has a call with this ID.
+func keyOf(id string) string { return id[:len(id)-2] }
+
 // submitTogether stores calls with one request.
-func (r *remote) submitTogether(ctx context.Context, calls []encoded, receipts []Receipt) (refused []error, err error) {
-	in := wire.Submissions{Key: ulid.Make().String(), Qualifier: r.qualifier, Calls: make([]wire.Submission, len(calls))}
+func (r *remote) submitTogether(ctx context.Context, ids []string, calls []encoded, receipts []Receipt) (refused []error, err error) {
+	in := wire.Submissions{Key: keyOf(ids[0]), Qualifier: r.qualifier, Calls: make([]wire.Submission, len(calls))}
 	for i := range calls {
 		call := &calls[i]
 		in.Calls[i] = wire.Submission{
-			ID: ulid.Make().String(), ContentType: "application/json", Body: call.input, RoutingKey: call.key, CallOptions: call.async.CallOptions(),
+			ID: ids[i], ContentType: "application/json", Body: call.input, RoutingKey: call.key, CallOptions: call.async.CallOptions(),
 		}
 	}
 	out, err := r.api.SubmitPacked(ctx, r.app, r.function, in)

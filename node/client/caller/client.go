@@ -98,12 +98,14 @@ func (r *remote) invoke(ctx context.Context, input []byte, o options) ([]byte, e
 	return reply.Body, statusError(reply.Status, reply.Body)
 }
 
-func (r *remote) submitAlone(ctx context.Context, input []byte, o options) (Receipt, error) {
-	accepted, err := r.api.Submit(ctx, r.call(input, o), o.async)
+func (r *remote) submitAlone(ctx context.Context, id string, call encoded) (Receipt, error) {
+	request := r.call(call.input, call.options)
+	request.RequestID = id
+	accepted, err := r.api.Submit(ctx, request, call.async)
 	if accepted.Execution != "" {
 		return Receipt{Execution: accepted.Execution}, nil
 	}
-	return Receipt{ID: accepted.ID, Duplicate: accepted.Duplicate, Status: accepted.Status}, translate(err)
+	return Receipt{ID: accepted.ID, Duplicate: accepted.Duplicate && accepted.ID != id, Status: accepted.Status}, translate(err)
 }
 
 func (r *remote) status(ctx context.Context, id string) (*CallStatus, error) {

@@ -59,7 +59,8 @@ func (c Config) resolve() (cfg client.Config, err error) {
 		}
 	}
 	cfg = client.Config{
-		Addresses: to.Addresses, Fallbacks: to.Fallbacks, Token: cmp.Or(c.Token, to.Token), MaxConns: cmp.Or(c.MaxConns, defaultMaxConns), ResponseTimeout: silenceLimit,
+		Addresses: to.Addresses, Fallbacks: to.Fallbacks, Token: cmp.Or(c.Token, to.Token), MaxConns: cmp.Or(c.MaxConns, defaultMaxConns),
+		ResponseTimeout: silenceLimit, SubmitTimeout: silenceLimit,
 	}
 	if to.CA != "" || c.CA != "" {
 		cfg.Roots = x509.NewCertPool()

@@ -10,7 +10,7 @@ import (
 // Match these with errors.Is.
 var (
 	// ErrUnknownOutcome means that the answer was lost or ctx ended first, so the call may have run or been stored.
-	// Repeat it only if that is harmless, for example with the same [WithDedup].
+	// Repeat it only if that is harmless, for example with the same [WithDedup]. For Submit, see [UnconfirmedError].
 	ErrUnknownOutcome = errors.New("no answer")
 	// ErrFailed means that a submitted call has failed for good. If its function returned an error, that is an [*Error] too.
 	ErrFailed = errors.New("the call has failed")
@@ -33,10 +33,26 @@ var (
 )
 
 var (
-	errNoID  = errors.New("the ID is empty; a durable function has an execution instead, see `covey execution`")
-	errNoKey = fmt.Errorf("%w: the key is empty", ErrInvalid)
-	errDelay = fmt.Errorf("%w: only a queue delays its messages", ErrInvalid)
+	errNoID    = errors.New("the ID is empty; a durable function has an execution instead, see `covey execution`")
+	errNoKey   = fmt.Errorf("%w: the key is empty", ErrInvalid)
+	errRetryID = fmt.Errorf("%w: WithRetryID takes the ID of an UnconfirmedError, and applies only to Submit", ErrInvalid)
+	errDelay   = fmt.Errorf("%w: only a queue delays its messages", ErrInvalid)
 )
+
+// UnconfirmedError is the [ErrUnknownOutcome] of Submit: the call may have been stored.
+type UnconfirmedError struct {
+	// RetryID makes a repetition safe; see [WithRetryID].
+	RetryID string
+	Err     error
+}
+
+// Error returns the ID and the cause.
+func (e *UnconfirmedError) Error() string {
+	return fmt.Sprintf("the call may have been stored; to repeat it safely, submit it with WithRetryID(%q): %v", e.RetryID, e.Err)
+}
+
+// Unwrap returns both [ErrUnknownOutcome] and the cause.
+func (e *UnconfirmedError) Unwrap() []error { return []error{ErrUnknownOutcome, e.Err} }
 
 // Error is an error that a function has returned. Type is what it passed to covey.Errorf, or such as "HTTP404" for an error status.
 type Error struct{ Type, Message string }

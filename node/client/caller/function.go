@@ -54,7 +54,7 @@ func (f *Function[In, Out]) Invoke(ctx context.Context, in In, opts ...Option) (
 	if err != nil {
 		return out, f.wrap("invoke", err)
 	}
-	if o.async != (client.AsyncOptions{}) {
+	if o.async != (client.AsyncOptions{}) || o.retryID != "" {
 		return out, f.wrap("invoke", fmt.Errorf("%w: all options but WithRoutingKey apply only to Submit", ErrInvalid))
 	}
 	out, err = decode[Out](f.backend.invoke(ctx, input, o))
@@ -63,6 +63,9 @@ func (f *Function[In, Out]) Invoke(ctx context.Context, in In, opts ...Option) (
 
 // Submit stores a call and returns. The call survives restarts, and Covey retries it if it fails, so it runs at least once.
 // Concurrent submissions share a request. Each keeps its own options, error and context.
+//
+// Unless ctx has a deadline, Submit gives up after ten seconds without progress. An [*UnconfirmedError] means that the call
+// may have been stored, and any other error that it is not.
 func (f *Function[In, Out]) Submit(ctx context.Context, in In, opts ...Option) (Receipt, error) {
 	input, o, err := encode(in, opts)
 	if err != nil {

@@ -2,6 +2,7 @@ package caller
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -44,22 +45,62 @@ type batch struct {
 
 type member struct {
 	encoded
-	receipt Receipt
-	refused error
+	// deadline is that of the caller's context, or zero. id is set when the request is sent.
+	deadline time.Time
+	id       string
+	receipt  Receipt
+	refused  error
 }
 
 func (r *remote) submit(ctx context.Context, input []byte, o options) (Receipt, error) {
-	m, call := r.merger, &member{encoded: encoded{input, o}}
-	if len(input) > wire.MaxSubmittedBody || ctx.Err() != nil {
-		return r.submitAlone(ctx, input, o)
+	call := &member{encoded: encoded{input, o}, id: o.retryID}
+	send := r.submitMerged
+	if o.retryID != "" {
+		send = r.submitAgain
 	}
+	receipt, err := send(ctx, call)
+	// If no node has ruled on a repeat, the first attempt may still be stored.
+	unsettled := o.retryID != "" && err != nil && (ctx.Err() != nil || errors.Is(err, ErrUnavailable) || errors.Is(err, ErrBusy))
+	if unsettled || errors.Is(err, ErrUnknownOutcome) {
+		return Receipt{}, &UnconfirmedError{RetryID: call.id, Err: err}
+	}
+	return receipt, err
+}
+
+// submitAgain repeats a call, which may have gone alone or in a merged request.
+func (r *remote) submitAgain(ctx context.Context, call *member) (Receipt, error) {
+	if len(call.input) <= wire.MaxSubmittedBody && call.async.Key == "" {
+		call.async.Key = "id:" + call.id // a node gives this key to a call that goes alone
+		receipts := make([]Receipt, 1)
+		refused, err := r.submitTogether(ctx, []string{call.id}, []encoded{call.encoded}, receipts)
+		if errors.Is(err, ErrConflict) { // the merged request is stored
+			return Receipt{ID: call.id}, nil
+		}
+		if err = errors.Join(err, errors.Join(refused...)); err != nil || !receipts[0].Duplicate {
+			return receipts[0], err
+		}
+		// The repeat of another call has used the request's key, so the merged request will never be stored.
+	}
+	return r.submitAlone(ctx, call.id, call.encoded)
+}
+
+func (r *remote) submitMerged(ctx context.Context, call *member) (Receipt, error) {
+	m := r.merger
+	alone := func() (Receipt, error) {
+		call.id = newIDs(1)[0]
+		return r.submitAlone(ctx, call.id, call.encoded)
+	}
+	if len(call.input) > wire.MaxSubmittedBody || ctx.Err() != nil {
+		return alone()
+	}
+	call.deadline, _ = ctx.Deadline()
 	m.mu.Lock()
 	l := m.lines[r.target]
 	if l == nil {
 		l = m.openLocked(r.target)
 		m.mu.Unlock()
 		defer r.ended(l, 0)
-		return r.submitAlone(ctx, input, o)
+		return alone()
 	}
 	b := r.joinLocked(l, call)
 	m.mu.Unlock()
@@ -134,25 +175,38 @@ func (r *remote) sendLocked(l *line) {
 	if len(b.members) == 0 {
 		return
 	}
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, cancel := b.context()
 	b.cancel = cancel
+	ids := newIDs(len(b.members))
+	for i, call := range b.members {
+		call.id = ids[i]
+	}
 	l.sent++
 	go func(number uint64) {
 		defer cancel()
-		r.store(ctx, b)
+		r.store(ctx, ids, b)
 		r.ended(l, number)
 		close(b.done)
 	}(l.sent)
 }
 
+// context returns the context of a batch's request. It has the last of the callers' deadlines, if all of them have one.
+func (b *batch) context() (context.Context, context.CancelFunc) {
+	if slices.ContainsFunc(b.members, func(call *member) bool { return call.deadline.IsZero() }) {
+		return context.WithCancel(context.Background())
+	}
+	last := slices.MaxFunc(b.members, func(a, b *member) int { return a.deadline.Compare(b.deadline) })
+	return context.WithDeadline(context.Background(), last.deadline)
+}
+
 // store makes a batch's request, and sets the outcomes.
-func (r *remote) store(ctx context.Context, b *batch) {
+func (r *remote) store(ctx context.Context, ids []string, b *batch) {
 	calls := make([]encoded, len(b.members))
 	for i, call := range b.members {
 		calls[i] = call.encoded
 	}
 	receipts := make([]Receipt, len(calls))
-	refused, err := r.submitTogether(ctx, calls, receipts)
+	refused, err := r.submitTogether(ctx, ids, calls, receipts)
 	b.err = err
 	for i, why := range refused {
 		b.members[i].refused = why

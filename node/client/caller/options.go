@@ -5,6 +5,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/oklog/ulid/v2"
+
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -27,6 +29,7 @@ type options struct {
 	async client.AsyncOptions
 	// hasDelay tells a delay of 0 from a queue's default.
 	hasDelay bool
+	retryID  string
 }
 
 func optionsOf(lists ...[]Option) (o options) {
@@ -47,6 +50,9 @@ func (o *options) validate() error {
 			return fmt.Errorf("%w: the key %.80q must have no control characters", ErrInvalid, key)
 		}
 	}
+	if o.retryID != "" && len(o.retryID) != ulid.EncodedSize {
+		return errRetryID
+	}
 	return o.async.Validate()
 }
 
@@ -60,6 +66,10 @@ func WithDelay(d time.Duration) Option {
 
 // WithDedup drops any further submission with the same id for ten minutes, unless the first has been cancelled.
 func WithDedup(id string) Option { return func(o *options) { o.async.Key = id } }
+
+// WithRetryID repeats a Submit that has failed with an [UnconfirmedError]. For ten minutes, the cluster then stores the
+// call only if it has not yet. The input and the other options must be the same. An empty id has no effect.
+func WithRetryID(id string) Option { return func(o *options) { o.retryID = id } }
 
 // WithReplace makes a submission take the place of the waiting one with the same [WithDedup]. If none waits, it is
 // added. Together with [WithDelay], that is a debounce.

@@ -15,9 +15,9 @@ const { ask, contentOf, optionsOf, receiptOf } = require('./platform.js');
  * @typedef {{ id: string, duplicate: boolean }} Receipt
  */
 
-// In milliseconds: the longest wait that a node serves, and the time that its answer may take.
-const maxWait = 30_000;
-const answerTime = 1000;
+// In milliseconds: how long a node holds the first request of a wait, and the later ones. Load balancers commonly allow a response 15 s.
+const [firstHold, maxHold] = [1000, 10_000];
+const answerTime = 1000; // that an answer may take after the timeout
 /** @type {{ body: Buffer, contentType: string }} */
 const nothing = { body: Buffer.alloc(0), contentType: '' };
 
@@ -164,7 +164,7 @@ async function wait(via, id, options = {}) {
 		throw call.http_status >= 300 ? statusError(call.http_status, Buffer.from(call.reason ?? '')) : platformError(call.error_type || 'Failed', call.reason);
 	}
 	const reply = call.response === undefined ?
-		await ask(via, 'result', id, nothing, [['covey-app', options.app]], options.signal) :
+		await ask(via, 'result', id, nothing, [['covey-app', options.app]], options.signal).catch((err) => Promise.reject(isOutage(err) ? unreadable(id, err) : err)) :
 		{ body: Buffer.from(call.response, 'base64'), contentType: call.content_type ?? '' };
 	if (call.started_execution) {
 		throw platformError('InvalidRequest', `the function is durable, so the call has only started ${reply.body}`);
@@ -184,8 +184,8 @@ function until(done, via, op, target, { app, timeout = Infinity, signal }) {
 	return within(timeout < 0 ? timeout : timeout + answerTime, signal, async (/** @type {AbortSignal} */ both) => {
 		/** @type {Fields | undefined} */
 		let state;
-		for (;;) {
-			const held = Math.ceil(Math.min(Math.max(deadline - performance.now(), 0), maxWait));
+		for (let hold = firstHold; ; hold = Math.min(2 * hold, maxHold)) {
+			const held = Math.ceil(Math.min(Math.max(deadline - performance.now(), 0), hold));
 			try {
 				const answer = await askJSON(via, op, target, nothing, [['covey-app', app], ['covey-wait', held]], both);
 				if (done(answer)) {
@@ -193,9 +193,11 @@ function until(done, via, op, target, { app, timeout = Infinity, signal }) {
 				}
 				state = answer;
 			} catch (err) {
-				const isOutage = err instanceof CoveyError && (err.notStarted || err.type === 'OutcomeUnknown');
-				if (!state || !isOutage) {
+				if (!isOutage(err)) {
 					throw err;
+				}
+				if (!state) {
+					throw unreadable(target, err);
 				}
 			}
 			if (performance.now() >= deadline) {
@@ -207,6 +209,15 @@ function until(done, via, op, target, { app, timeout = Infinity, signal }) {
 		}
 	});
 }
+
+/** @type {(err: unknown) => err is CoveyError} */
+const isOutage = (err) => err instanceof CoveyError && (err.notStarted || err.type === 'OutcomeUnknown');
+
+/**
+ * Returns the error of a wait that no node has served. notStarted would invite the caller to submit again.
+ * @type {(target: string, err: Error) => CoveyError}
+ */
+const unreadable = (target, err) => platformError('Unavailable', `cannot read the outcome of ${target}, which may be running or finished; wait again (${err.message})`);
 
 /** @type {(via: Via, id: string, options?: Options) => Promise<boolean>} */
 async function cancel(via, id, { app } = {}) {

@@ -24,6 +24,7 @@ const lanes = { quick: 64, invoke: 256, wait: 256, probe: 1 };
 // A node that refuses a request closes the connection, so a client that still sent a large body would see only a broken pipe.
 const confirmAbove = 1 << 20;
 const idleMs = 45_000; // less than a node's, so that the client closes first
+const maxHeaderSize = 128 << 10; // A function's attributes may take 64 KiB.
 
 /** The server's certificate was rejected. */
 class Untrusted extends Error {}
@@ -42,6 +43,11 @@ class Endpoint {
 	#agents = {};
 	/** @type {tls.ConnectionOptions} */
 	#trust = {};
+	/**
+	 * When each connection last began a request.
+	 * @type {WeakMap<object, number>}
+	 */
+	#used = new WeakMap();
 
 	/**
 	 * @param {string} base
@@ -106,7 +112,11 @@ class Endpoint {
 		}
 		return new Promise((resolve, reject) => {
 			signal.throwIfAborted();
-			const request = this.#library.request({ host: this.#address.host, port: this.#address.port, method, path, headers, agent: this.#agents[lane] });
+			const agent = this.#agents[lane];
+			this.#closeStale(agent);
+			const request = this.#library.request({ host: this.#address.host, port: this.#address.port, method, path, headers, agent, maxHeaderSize });
+			request.maxHeadersCount = 0;
+			request.once('socket', (socket) => this.#used.set(socket, performance.now()));
 			const write = () => {
 				exchange.sent = true;
 				request.end(body);
@@ -143,6 +153,20 @@ class Endpoint {
 				}
 			});
 		});
+	}
+
+	/**
+	 * Closes the connections that the node may have closed. The agent's own timer stands still during synchronous work;
+	 * see https://github.com/nodejs/node/issues/54293.
+	 * @param {http.Agent} agent
+	 */
+	#closeStale(agent) {
+		const oldest = performance.now() - idleMs;
+		for (const socket of Object.values(agent.freeSockets).flat()) {
+			if (socket && (this.#used.get(socket) ?? 0) < oldest) {
+				socket.destroy();
+			}
+		}
 	}
 
 	/**

@@ -106,6 +106,8 @@ export class CoveyError extends Error {
 	readonly notStarted: boolean;
 	/** The called function's stack trace, if available. */
 	readonly remoteStack: string;
+	/** If `submit` has thrown it and the call may have been stored, what to pass to `submit` for a safe repetition. */
+	readonly retryId?: string;
 	/** If `submitAll` has thrown it, the id of each call that is stored, or undefined. */
 	readonly ids?: (string | undefined)[];
 }
@@ -219,13 +221,20 @@ export interface WithReceipt {
 	receipt: true;
 }
 
+export interface SubmitOptions extends EventOptions {
+	/** The milliseconds after which `submit` gives up. Outside a function, the default is ten seconds without progress. */
+	timeout?: number;
+	/** That of an earlier `submit`'s error. The cluster then stores the call only if it has not yet. */
+	retryId?: string;
+}
+
 /** With `receipt: true`, it also says whether the call was a duplicate. */
-export function submit<In = Payload>(name: string, payload: In, options: EventOptions & WithReceipt): Promise<Receipt>;
+export function submit<In = Payload>(name: string, payload: In, options: SubmitOptions & WithReceipt): Promise<Receipt>;
 /**
  * Invokes a function asynchronously and resolves to the call's id once it is persisted.
  * The call survives a restart of every node and is retried on failure.
  */
-export function submit<In = Payload>(name: string, payload?: In, options?: EventOptions): Promise<string>;
+export function submit<In = Payload>(name: string, payload?: In, options?: SubmitOptions): Promise<string>;
 
 export interface SubmitAllOptions<In> extends Omit<EventOptions, 'dedup' | 'replace'> {
 	/** Returns further options for one payload, such as its `dedup` or its `group`. */
@@ -328,8 +337,8 @@ export function select(conditions: Conditions, options?: AppOption): Selection;
 /** One function, with the types of its input and its result. */
 export interface TypedFunction<In, Out> {
 	invoke(payload: In, options?: Omit<InvokeOptions, 'raw'>): Promise<Out>;
-	submit(payload: In, options: EventOptions & WithReceipt): Promise<Receipt>;
-	submit(payload: In, options?: EventOptions): Promise<string>;
+	submit(payload: In, options: SubmitOptions & WithReceipt): Promise<Receipt>;
+	submit(payload: In, options?: SubmitOptions): Promise<string>;
 	submitAll(payloads: Iterable<In>, options: SubmitAllOptions<In> & WithReceipt): Promise<Receipt[]>;
 	submitAll(payloads: Iterable<In>, options?: SubmitAllOptions<In>): Promise<string[]>;
 	status(id: string): Promise<Status>;

@@ -10,13 +10,15 @@ const { maxBody, maxBytes, maxCalls } = require('./options_gen.js');
  * @typedef {import('./calls.js').Receipt} Receipt
  * @typedef {{
  *   app: string, target: string, body: Buffer, options: Record<string, string>,
- *   submitAlone(): Promise<Receipt>, submitTogether(all: any[]): Promise<(Receipt | Error)[]>,
+ *   deadline: number, progress: number, submit(all: any[]): Promise<(Receipt | Error)[]>,
  * }} Operation
- * @typedef {{ operation: Operation, cost: number, keys: string[], resolve: (receipt: Receipt) => void, reject: (err: unknown) => void }} Call
+ * @typedef {{ operation: Operation, cost: number, keys: string[], resolve: (receipt: Receipt) => void, reject: (err: unknown) => void, timer?: NodeJS.Timeout }} Call
  */
 
 // The longest that a submission waits for the request before it, which may be far away or stuck.
 const lingerMs = 5;
+// A request has one deadline, so only calls whose deadlines are this close share it.
+const deadlineSpreadMs = 50;
 // About what a call takes in its request's transaction, besides its payload and its options.
 const fieldBytes = 512;
 
@@ -39,7 +41,8 @@ class Merger {
 			cost += option.length + options[option].length;
 		}
 		const keys = [options['covey-key'], options['covey-dedup']].filter(Boolean);
-		return new Promise((resolve, reject) => line.add({ operation, cost: body.length > maxBody ? Infinity : cost, keys, resolve, reject }));
+		const isAlone = body.length > maxBody || 'covey-retry-id' in options;
+		return new Promise((resolve, reject) => line.add({ operation, cost: isAlone ? Infinity : cost, keys, resolve, reject }));
 	}
 }
 
@@ -56,6 +59,8 @@ class Line {
 	 */
 	#latest;
 	#inFlight = 0;
+	/** When a request last succeeded. */
+	#stored = 0;
 	#isScheduled = false;
 	/** @type {NodeJS.Timeout | undefined} */
 	#timer;
@@ -68,6 +73,14 @@ class Line {
 	/** @param {Call} call */
 	add(call) {
 		this.#waiting.push(call);
+		const left = call.operation.deadline - performance.now();
+		if (call.keys.length > 0 && left < 2 ** 31) { // It may wait for a call with a longer timeout.
+			call.timer = setTimeout(() => {
+				this.#waiting.splice(this.#waiting.indexOf(call), 1);
+				call.reject(new CoveyError('unavailable', 'the timeout ended behind an earlier call with the same key', { platform: true, notStarted: true }));
+				this.#schedule();
+			}, left);
+		}
 		this.#schedule();
 	}
 
@@ -110,9 +123,10 @@ class Line {
 	#endOfRequest(first) {
 		let end = first;
 		for (let bytes = 0; end < this.#waiting.length && end - first < maxCalls; end++) {
-			const { cost, keys } = this.#waiting[end];
+			const { cost, keys, operation } = this.#waiting[end];
 			bytes += cost;
-			if ((end > first && bytes > maxBytes) || keys.some((key) => this.#held.has(key))) {
+			const isApart = bytes > maxBytes || Math.abs(operation.deadline - this.#waiting[first].operation.deadline) > deadlineSpreadMs;
+			if ((end > first && isApart) || keys.some((key) => this.#held.has(key))) {
 				break;
 			}
 		}
@@ -123,16 +137,17 @@ class Line {
 	async #send(calls) {
 		const keys = calls.flatMap((call) => call.keys);
 		keys.forEach((key) => this.#held.add(key));
+		calls.forEach((call) => clearTimeout(call.timer));
 		this.#inFlight++;
 		const [{ operation, cost }] = calls;
 		if (cost < maxBytes) { // Nobody waits for an upload.
 			this.#latest = calls;
 		}
-		try {
-			const outcomes = calls.length === 1 ? [await operation.submitAlone()] : await operation.submitTogether(calls.map((call) => call.operation));
-			outcomes.forEach((outcome, i) => outcome instanceof Error ? calls[i].reject(outcome) : calls[i].resolve(outcome));
-		} catch (err) {
-			calls.forEach((call, i) => call.reject(i > 0 && err instanceof CoveyError ? new CoveyError(err.type, err.message, { ...err }) : err));
+		operation.progress = Math.max(operation.progress, this.#stored);
+		const outcomes = await operation.submit(calls.map((call) => call.operation));
+		outcomes.forEach((outcome, i) => outcome instanceof Error ? calls[i].reject(outcome) : calls[i].resolve(outcome));
+		if (outcomes.some((outcome) => !(outcome instanceof Error))) {
+			this.#stored = performance.now();
 		}
 		keys.forEach((key) => this.#held.delete(key));
 		this.#inFlight--;

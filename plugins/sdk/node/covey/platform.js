@@ -3,7 +3,7 @@
 
 const shared = require('./shared.js');
 const { CoveyError } = require('./errors.js');
-const { backend, encode, invoke, parseText } = require('./invoke.js');
+const { backend, encode, invoke, parseText, within } = require('./invoke.js');
 const { strictJSON } = require('./json.js');
 
 const emptyBody = { body: Buffer.alloc(0), contentType: '' };
@@ -12,14 +12,14 @@ const partSize = 5 << 20;
 
 // ask makes a host call, labelled with the async context. options holds [name, value] pairs;
 // undefined and null values are omitted. remote is a Client's cluster, or undefined.
-async function ask(remote, op, target, { body, contentType }, options = [], signal) {
+async function ask(remote, op, target, { body, contentType }, options = [], signal, timeout) {
 	const context = shared.storage.getStore();
 	const attributes = options.filter(([, value]) => value !== undefined && value !== null).map(([name, value]) => [name, String(value)]);
 	let reply;
 	if (Object.hasOwn(context ?? {}, 'platform')) {
 		reply = await context.platform(op, target, Buffer.from(body), Object.fromEntries(attributes)); // A test stub.
 	} else {
-		reply = await backend(remote, context, `${op} ${target}`).ask(context, op, target, body, { contentType, attributes, signal });
+		reply = await backend(remote, context, `${op} ${target}`).ask(context, op, target, body, { contentType, attributes, signal, timeout });
 	}
 	return { body: Buffer.from(reply.body ?? ''), contentType: reply.contentType ?? '', metadata: Object.fromEntries(reply.attributes ?? []) };
 }
@@ -42,11 +42,19 @@ function contentOf(payload, { contentType }) {
 	return { body: encoded.body, contentType: contentType ?? encoded.contentType };
 }
 
-// enqueue submits an event or asynchronous call and resolves to its id, or to its receipt if a call's options ask for that.
-async function enqueue(remote, op, target, payload, options = {}) {
-	const { metadata } = await ask(remote, op, target, contentOf(payload, options), optionsOf(options));
-	const receipt = receiptOf(metadata);
-	return op === 'submit' && options.receipt ? receipt : receipt.id;
+// submit stores a call and resolves to its id, or to its receipt if the options ask for that.
+async function submit(remote, name, payload, options = {}) {
+	const pairs = [...optionsOf(options), ['covey-retry-id', options.retryId]];
+	const content = contentOf(payload, options);
+	try {
+		const { metadata } = await within(options.timeout, undefined, (signal) => ask(remote, 'submit', name, content, pairs, signal, options.timeout));
+		return options.receipt ? receiptOf(metadata) : receiptOf(metadata).id;
+	} catch (err) {
+		if (err instanceof CoveyError && err.type === 'Timeout') {
+			throw new CoveyError('OutcomeUnknown', `the call may have been stored: ${err.message}`, { platform: true });
+		}
+		throw err;
+	}
 }
 
 /** @type {(metadata: Record<string, string>) => { id: string, duplicate: boolean }} */
@@ -61,8 +69,8 @@ class Source {
 		this.#target = `${kind}/${name}`;
 	}
 
-	send(payload, options) {
-		return enqueue(this.#remote, 'send', this.#target, payload, options);
+	async send(payload, options = {}) {
+		return receiptOf((await ask(this.#remote, 'send', this.#target, contentOf(payload, options), optionsOf(options))).metadata).id;
 	}
 }
 
@@ -240,7 +248,7 @@ function operationsOn(remote) {
 	const calls = () => require('./calls.js');
 	const own = {
 		invoke: (name, payload, options) => invoke(name, payload, options, remote),
-		submit: (name, payload, options) => enqueue(remote, 'submit', String(name), payload, options),
+		submit: (name, payload, options) => submit(remote, String(name), payload, options),
 		submitAll: (name, payloads, options) => calls().submitAll(remote, String(name), payloads, options),
 		status: (id, options) => calls().status(remote, String(id), options),
 		wait: (id, options) => calls().wait(remote, String(id), options),

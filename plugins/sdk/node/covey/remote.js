@@ -1,9 +1,11 @@
 // Serves the SDK's operations outside a function, by turning each into a request to the HTTP API.
 'use strict';
 
+const { setTimeout: sleep } = require('node:timers/promises');
 const { checkAttributes, pack, platformError, receiptsOf, statusError, submission } = require('./calls.js');
+const { CoveyError } = require('./errors.js');
 const { Merger } = require('./merge.js');
-const { callOptions, packedType } = require('./options_gen.js');
+const { callOptions, maxBody, packedType } = require('./options_gen.js');
 const { find } = require('./settings.js');
 const { Transport, errorOf, newID, newIDs, quick, slow } = require('./transport.js');
 
@@ -13,7 +15,7 @@ const { Transport, errorOf, newID, newIDs, quick, slow } = require('./transport.
  * @typedef {Record<string, any>} Fields
  * @typedef {{ transport: Transport, merger: Merger }} Cluster
  * @typedef {{ body: Buffer, contentType?: string, attributes?: [string, string][] }} Reply
- * @typedef {{ contentType?: string, attributes?: [string, string][], signal?: AbortSignal }} Extras
+ * @typedef {{ contentType?: string, attributes?: [string, string][], signal?: AbortSignal, timeout?: number }} Extras
  */
 
 // What a header carries unchanged.
@@ -21,6 +23,9 @@ const headerValue = /^(?! )[^\p{Cc}\p{Cs}]*(?<! )$/u;
 /** @type {Record<string, string>} */
 const none = Object.freeze({});
 const empty = Buffer.alloc(0);
+// How many waits of a process the nodes hold at a time. Further ones poll.
+const maxHeld = 256;
+let held = 0;
 
 /**
  * Clients with equal settings share their connections, their requests, and what they know about the nodes.
@@ -64,6 +69,9 @@ class Remote {
 			return operation.run(op);
 		}
 		checkAttributes(operation.attributes);
+		if (operation.retryId !== undefined && !/^[0-9A-Z]{26}$/.test(operation.retryId)) {
+			throw platformError('InvalidRequest', "retryId must be that of an earlier submission's error; for a key of your own, use dedup");
+		}
 		return withReceipt(await this.#cluster.merger.submit(operation));
 	}
 }
@@ -76,9 +84,11 @@ class Operation {
 	 * @param {Buffer} body
 	 * @param {Extras} extras
 	 */
-	constructor(transport, app, target, body, { contentType = '', attributes = [], signal }) {
+	constructor(transport, app, target, body, { contentType = '', attributes = [], signal, timeout = Infinity }) {
 		this.transport = transport;
-		this.signal = signal;
+		this.signal = timeout === Infinity ? signal : undefined; // A submission ends its own timeout, so that its error says whether it was sent.
+		this.progress = performance.now();
+		this.deadline = this.progress + timeout;
 		this.app = app;
 		this.target = target;
 		this.body = body;
@@ -96,7 +106,9 @@ class Operation {
 				continue;
 			}
 			this.options[name] = value;
-			if (!callOptions.has(name)) {
+			if (name === 'covey-retry-id') {
+				this.retryId = value;
+			} else if (!callOptions.has(name)) {
 				this.attributes = { ...this.attributes, [name]: value };
 			}
 		}
@@ -107,6 +119,15 @@ class Operation {
 		return this.transport.perform(request, this.signal);
 	}
 
+	/**
+	 * Returns the limits of a request that stores calls or events.
+	 * @returns {Pick<Request, 'deadline' | 'progress' | 'lost'>}
+	 */
+	limits() {
+		const lost = this.retryId && 'an earlier attempt got no answer';
+		return this.deadline === Infinity ? { progress: this.progress, lost } : { deadline: this.deadline, lost };
+	}
+
 	/** @type {(op: string) => Promise<Reply>} */
 	async run(op) {
 		switch (op) {
@@ -114,7 +135,8 @@ class Operation {
 			return this.invoke();
 		case 'submit-all': {
 			const end = this.body.indexOf('\n');
-			return withJSON(await this.store(JSON.parse(this.body.toString('utf8', 0, end)), [this.body.subarray(end + 1)]));
+			const request = { ...JSON.parse(this.body.toString('utf8', 0, end)), key: newID() };
+			return withJSON(await this.store(request, [this.body.subarray(end + 1)], newIDs(request.calls.length), 'publishes'));
 		}
 		case 'send':
 			return withReceipt({ id: await this.send(), duplicate: false });
@@ -158,7 +180,7 @@ class Operation {
 		return `/v1/apps/${all.map(encodeURIComponent).join('/')}${text && `?${text}`}`;
 	}
 
-	/** @type {(segments: string[], value: unknown, how: Pick<Request, 'repeat' | 'seconds'>) => Promise<Fields>} */
+	/** @type {(segments: string[], value: unknown, how: Omit<Request, 'method' | 'path'>) => Promise<Fields>} */
 	async post(segments, value, how) {
 		const content = { headers: { 'Content-Type': 'application/json' }, body: Buffer.from(JSON.stringify(value)) };
 		return JSON.parse((await this.perform({ method: 'POST', path: this.path(segments), ...content, ...how })).body.toString());
@@ -177,7 +199,7 @@ class Operation {
 		return name;
 	}
 
-	/** @type {(headers: Record<string, string>, how: Pick<Request, 'id' | 'repeat' | 'seconds' | 'lane'>) => Promise<import('./endpoint.js').Response>} */
+	/** @type {(headers: Record<string, string>, how: Omit<Request, 'method' | 'path'>) => Promise<import('./endpoint.js').Response>} */
 	call(headers, how) {
 		const [name, qualifier] = cut(this.target, ':');
 		const path = this.path(['functions', this.name(name), 'invocations'], { qualifier });
@@ -192,8 +214,47 @@ class Operation {
 		return withContent(response);
 	}
 
-	/** @returns {Promise<Receipt>} */
-	async submitAlone() {
+	/**
+	 * Stores the calls of operations with this one's target, and resolves to the receipt or the error of each.
+	 * @type {(operations: Operation[]) => Promise<(Receipt | Error)[]>}
+	 */
+	async submit(operations) {
+		const ids = this.retryId ? [this.retryId] : newIDs(operations.length);
+		try {
+			if (operations.length > 1) {
+				return await this.submitTogether(operations, ids);
+			}
+			return [await (this.retryId ? this.submitAgain(ids[0]) : this.submitAlone(ids[0]))];
+		} catch (err) {
+			return ids.map((id) => failureOf(/** @type {Error} */ (err), id));
+		}
+	}
+
+	/**
+	 * Repeats a call, which may have gone alone or in a merged request. See docs/adr/0150-merged-submissions.md.
+	 * @type {(id: string) => Promise<Receipt | Error>}
+	 */
+	async submitAgain(id) {
+		if (this.body.length <= maxBody && !this.options['covey-dedup']) {
+			this.options['covey-dedup'] = `id:${id}`; // A node gives this key to a call that goes alone.
+			try {
+				const [outcome] = await this.submitTogether([this], [id], { repeat: 'safe' });
+				if (outcome instanceof Error || outcome.id === id) {
+					return outcome;
+				}
+			} catch (err) {
+				if (err instanceof CoveyError && err.type === 'Conflict') { // The merged request is stored.
+					return { id, duplicate: false };
+				}
+				throw err;
+			}
+			// The repeat of another call has used the request's key, so the merged request will never be stored.
+		}
+		return this.submitAlone(id);
+	}
+
+	/** @type {(own: string) => Promise<Receipt | Error>} */
+	async submitAlone(own) {
 		/** @type {Record<string, string>} */
 		const headers = {};
 		for (const [name, { header }] of callOptions) {
@@ -201,32 +262,25 @@ class Operation {
 				headers[header] = this.options[name];
 			}
 		}
-		if (Object.values(headers).every((value) => headerValue.test(value))) {
-			if (this.attributes !== none) {
-				headers['X-Covey-More-Attributes'] = new URLSearchParams(this.attributes).toString();
-			}
-			const own = newID();
-			const { id, duplicate = false } = JSON.parse((await this.call({ ...headers, 'X-Covey-Async': 'true' }, { id: own, repeat: 'safe' })).body.toString());
-			return { id, duplicate: duplicate && id !== own }; // With the request's own ID, the earlier call is only its first attempt.
+		if (!Object.values(headers).every((value) => headerValue.test(value))) { // The request for many calls is JSON, which holds any key.
+			this.options['covey-dedup'] ||= `id:${own}`;
+			return (await this.submitTogether([this], [own], { key: own }))[0];
 		}
-		// The request for many calls is JSON, which holds any key.
-		const [outcome] = await this.submitTogether([this]);
-		if (outcome instanceof Error) {
-			throw outcome;
+		if (this.attributes !== none) {
+			headers['X-Covey-More-Attributes'] = new URLSearchParams(this.attributes).toString();
 		}
-		return outcome;
+		const response = await this.call({ ...headers, 'X-Covey-Async': 'true' }, { id: own, repeat: 'safe', ...this.limits() });
+		const { id, duplicate = false } = JSON.parse(response.body.toString());
+		return { id, duplicate: duplicate && id !== own }; // With the request's own ID, the earlier call is only its first attempt.
 	}
 
-	/**
-	 * Stores the calls of operations with this one's target, and resolves to the receipt or the error of each.
-	 * @type {(operations: Operation[]) => Promise<(Receipt | Error)[]>}
-	 */
-	async submitTogether(operations) {
+	/** @type {(operations: Operation[], ids: string[], how?: { key?: string, repeat?: Request['repeat'] }) => Promise<(Receipt | Error)[]>} */
+	async submitTogether(operations, ids, { key = ids[0].slice(0, -2), repeat = 'publishes' } = {}) {
 		const calls = operations.map(({ body, contentType, options, attributes }) => {
 			const call = submission(body, contentType, options);
 			return attributes === none ? call : { ...call, attributes };
 		});
-		const answer = await this.store({ calls }, operations.map(({ body }) => body));
+		const answer = await this.store({ calls, key }, operations.map(({ body }) => body), ids, repeat);
 		const { refused } = answer;
 		let next = 0; // The refusals are in the order of the calls.
 		return receiptsOf(answer).map((receipt) => receipt.id ? receipt : errorOf({ code: refused[next].code, detail: refused[next++].reason, resend: 'no' }));
@@ -234,17 +288,16 @@ class Operation {
 
 	/**
 	 * Gives a request's calls their IDs, and adds those to the answer, with "" for a refused call.
-	 * @type {(request: Fields, payloads: Buffer[]) => Promise<Fields>}
+	 * @type {(request: Fields, payloads: Buffer[], ids: string[], repeat: Request['repeat']) => Promise<Fields>}
 	 */
-	async store(request, payloads) {
+	async store(request, payloads, ids, repeat) {
 		const [name, qualifier] = cut(this.target, ':');
 		const path = this.path(['functions', this.name(name), 'submissions']);
-		const ids = newIDs(request.calls.length);
 		ids.forEach((id, i) => {
 			request.calls[i].id = id;
 		});
-		const body = pack({ ...request, key: newID(), qualifier }, payloads);
-		const response = await this.perform({ method: 'POST', path, headers: { 'Content-Type': packedType }, body, repeat: 'publishes' });
+		const body = pack({ ...request, qualifier }, payloads);
+		const response = await this.perform({ method: 'POST', path, headers: { 'Content-Type': packedType }, body, repeat, ...this.limits() });
 		const answer = JSON.parse(response.body.toString());
 		const changed = new Map([...answer.refused ?? [], ...answer.duplicates ?? []].map((call) => [call.id, call.original ?? '']));
 		return { ...answer, ids: changed.size === 0 ? ids : ids.map((id) => changed.get(id) ?? id) };
@@ -255,14 +308,26 @@ class Operation {
 		const [kind, name] = cut(this.target, '/');
 		const { order_key: key, ...rest } = submission(this.body, this.contentType, this.options);
 		const events = [{ ...rest, size: undefined, bytes: this.body.toString('base64'), key, attributes: this.attributes }];
-		return (await this.post(['sources', kind, this.name(name), 'events', 'batch'], { events }, { repeat: 'publishes' })).items[0].id;
+		return (await this.post(['sources', kind, this.name(name), 'events', 'batch'], { events }, { repeat: 'publishes', ...this.limits() })).items[0].id;
 	}
 
 	/** @type {(collection: string, query: Fields) => Promise<Reply>} */
-	watch(collection, query) {
-		const wait = Number(this.options['covey-wait'] ?? 0);
+	async watch(collection, query) {
+		let wait = Number(this.options['covey-wait'] ?? 0);
+		if (wait > 0 && held >= maxHeld) {
+			if (wait > 1000) { // The first request of a wait is shorter, so a call that has ended is seen at once.
+				await sleep(wait, undefined, { signal: this.signal }).catch(() => {}); // perform throws the signal's own reason.
+			}
+			wait = 1;
+		}
 		const path = this.path([collection, this.target], { ...query, wait: wait && `${wait}ms` });
-		return this.perform({ method: 'GET', path, repeat: 'reads', seconds: quick + wait / 1000, lane: wait ? 'wait' : 'quick' });
+		const places = wait > 1 ? 1 : 0;
+		held += places;
+		try {
+			return await this.perform({ method: 'GET', path, repeat: 'reads', seconds: quick + wait / 1000, lane: places ? 'wait' : 'quick' });
+		} finally {
+			held -= places;
+		}
 	}
 
 	/**
@@ -281,6 +346,21 @@ class Operation {
 		const attributes = new URLSearchParams(headers['x-covey-reply']);
 		return { body, contentType: attributes.get('covey-content-type') ?? '', attributes: [...attributes] };
 	}
+}
+
+/**
+ * Returns one call's own copy of its request's error.
+ * @type {(err: Error, id: string) => Error}
+ */
+function failureOf(err, id) {
+	if (!(err instanceof CoveyError)) {
+		return err;
+	}
+	if (err.type !== 'OutcomeUnknown') {
+		return new CoveyError(err.type, err.message, { ...err });
+	}
+	const message = `the call may have been stored; to repeat it safely, submit it with retryId: '${id}' (${err.message})`;
+	return Object.assign(platformError(err.type, message), { retryId: id });
 }
 
 /** @type {(text: string, separator: string) => [string, string]} */

@@ -22,6 +22,9 @@ const { CoveyError } = require('./errors.js');
  * "ask" lets the node decide, and "never" fails. "publishes" is "safe", but even a refusal of the repeat says nothing about the first attempt.
  * @property {number} [seconds] The limit of one attempt.
  * @property {Exchange['lane']} [lane]
+ * @property {number} [deadline] By performance.now, as are the other times.
+ * @property {number} [progress] If it is set, the request gives up `patienceMs` after this.
+ * @property {string} [lost] Why an attempt before this request may have run.
  *
  * @typedef {{ code: string, detail: string, resend: string, retryAfterMs?: number, error?: object, unhandled?: boolean }} Problem
  */
@@ -33,6 +36,8 @@ const [minBackoff, maxBackoff] = [50, 2000];
 const [suspect, silent] = [3, 10];
 // Behind a load balancer, another node may answer the probes for a frozen one. So every attempt has a limit of its own.
 const [quick, slow] = [15, 3600];
+// A submission without a timeout gives up after this long without progress, over all of its attempts.
+const patienceMs = 10_000;
 /**
  * The types that the API's codes have in a function.
  * @type {Record<string, string>}
@@ -66,13 +71,16 @@ function newID() {
 }
 
 /**
- * Returns up to 1,024 ULIDs that sort in their order.
+ * Returns up to 1,024 ULIDs that sort in their order, and differ only in their last two characters.
  * @type {(count: number) => string[]}
  */
 function newIDs(count) {
 	const first = newID().slice(0, -2);
 	return Array.from({ length: count }, (_, i) => first + digits[i >> 5] + digits[i % 32]);
 }
+
+/** @type {(request: Request) => number} */
+const timeLeft = ({ deadline = Infinity, progress = Infinity }) => Math.min(deadline, progress + patienceMs) - performance.now();
 
 /** The nodes of one cluster. */
 class Transport {
@@ -95,8 +103,10 @@ class Transport {
 		const id = request.id ?? newID();
 		/** @type {Endpoint[]} */
 		let tried = []; // in this round over all nodes
-		let lost = ''; // why an earlier attempt may have run
-		for (let attempt = 1; ; attempt++) {
+		let lost = request.lost ?? ''; // why an earlier attempt may have run
+		/** @type {Problem} */
+		let problem = { code: 'unavailable', detail: "the time ran out before the request's turn", resend: 'safe' };
+		for (let attempt = 1; timeLeft(request) > 0; attempt++) {
 			signal?.throwIfAborted();
 			const node = this.#pick(tried);
 			tried = tried.length + 1 === this.#nodes.length ? [] : [...tried, node];
@@ -104,14 +114,13 @@ class Transport {
 			const headers = { ...request.headers, ...resend, 'X-Covey-Request-Id': id, Authorization: `Bearer ${this.#token}` };
 			/** @type {Exchange} */
 			const exchange = { ...request, headers, lane: request.lane ?? 'quick' };
-			/** @type {Problem | undefined} */
-			let problem;
 			try {
 				const response = await this.#attempt(node, exchange, request, signal);
-				problem = problemOf(response, node.base, request);
-				if (problem === undefined) {
+				const found = problemOf(response, node.base, request);
+				if (found === undefined) {
 					return response;
 				}
+				problem = found;
 			} catch (err) {
 				signal?.throwIfAborted();
 				node.failed = performance.now();
@@ -131,14 +140,18 @@ class Transport {
 			const hopeless = problem.resend === 'no' || (rounds > 0 && ['no_quorum', 'untrusted'].includes(problem.code));
 			const unsafe = lost !== '' && request.repeat === 'never';
 			if (hopeless || unsafe || attempt >= Math.max(maxAttempts, this.#nodes.length)) {
-				const settled = problem.resend === 'no' && problem.code !== 'not_idempotent' && request.repeat !== 'publishes';
-				throw lost && !settled ? platformError('OutcomeUnknown', `request ${id} may have taken effect: ${lost}`) : errorOf(problem);
+				break;
 			}
 			if (rounds > 0) {
 				pause = Math.max(pause, Math.min(minBackoff * 2 ** (rounds - 1), maxBackoff) * (0.5 + Math.random() / 2));
 			}
+			if (pause >= timeLeft(request)) {
+				break;
+			}
 			await sleep(pause, undefined, { signal }).catch(() => {}); // The next round throws the signal's own reason.
 		}
+		const settled = problem.resend === 'no' && problem.code !== 'not_idempotent' && request.repeat !== 'publishes';
+		throw lost && !settled ? platformError('OutcomeUnknown', `request ${id} may have taken effect: ${lost}`) : errorOf(problem);
 	}
 
 	/**
@@ -160,26 +173,34 @@ class Transport {
 	 * Waits for a response for as long as the node answers others. It counts its ticks, because this process may stand still too.
 	 * @type {(node: Endpoint, exchange: Exchange, request: Request, signal?: AbortSignal) => Promise<Response>}
 	 */
-	async #attempt(node, exchange, { repeat, seconds = quick }, signal) {
+	async #attempt(node, exchange, request, signal) {
+		const { repeat, seconds = quick, deadline = Infinity } = request;
 		const isLarge = (exchange.body?.length ?? 0) > confirmAbove; // It may fill the link, and so delay the probes.
 		const giveUp = new AbortController();
 		const pass = () => giveUp.abort(signal?.reason);
+		const stop = () => giveUp.abort(new Error('the node does not respond'));
+		const left = deadline - performance.now();
+		const timer = left < 2 ** 31 ? setTimeout(stop, left) : undefined; // A longer timer would fire at once.
 		let [quiet, waited, tick] = [0, 0, performance.now()];
 		const watch = setInterval(() => {
 			quiet = node.heard >= tick ? 0 : quiet + 1;
-			tick = performance.now();
+			const step = performance.now() - tick;
+			tick += step;
+			if (request.progress !== undefined) { // A node that answers others is receiving or storing a large body.
+				request.progress = isLarge && quiet === 0 ? tick : request.progress + Math.max(step - 1100, 0);
+			}
 			waited += exchange.sent ? 1 : 0;
 			if (quiet > 0) {
 				check(node);
 			}
 			let moves = false;
-			if (quiet >= suspect && !isLarge) {
+			if (quiet >= (isLarge ? 2 * suspect : suspect)) {
 				node.failed = tick;
 				const canMove = !exchange.sent || !['ask', 'never'].includes(repeat);
 				moves = canMove && this.#nodes.some((other) => !other.failed);
 			}
-			if (moves || quiet >= silent || waited >= (isLarge ? slow : seconds)) {
-				giveUp.abort(new Error('the node does not respond'));
+			if (moves || quiet >= silent || waited >= (isLarge ? slow : seconds) || timeLeft(request) <= 0) {
+				stop();
 			}
 		}, 1000);
 		signal?.addEventListener('abort', pass);
@@ -191,6 +212,7 @@ class Transport {
 			return response;
 		} finally {
 			clearInterval(watch);
+			clearTimeout(timer);
 			signal?.removeEventListener('abort', pass);
 		}
 	}

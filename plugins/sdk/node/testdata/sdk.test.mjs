@@ -1,6 +1,8 @@
 // Tests the installed SDK without a node, as a function's unit tests would use it.
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { createServer } from 'node:http';
 import { createRequire } from 'node:module';
 import test from 'node:test';
 import covey, { Context, CoveyError, bucket, current, invoke, log, queue, submit, table, testContext, topic, withContext } from 'covey';
@@ -181,4 +183,21 @@ test('a delay may be a time', async (t) => {
 	await covey.submit('report', {}, { delay: new Date(0) });
 	await assert.rejects(covey.submit('report', {}, { delay: new Date('soon') }), { type: 'InvalidRequest', message: /not Invalid Date/ });
 	assert.deepEqual(cluster.calls.map((call) => Math.round(call.delay / 600_000)), [6, 6, 0]);
+});
+
+test('a connection that has aged during synchronous work is not reused', async (t) => {
+	const node = createServer((request, response) => response.setHeader('X-Covey-Request-Id', '1').setHeader('Content-Type', 'application/json').end(`${request.socket.remotePort}`));
+	node.keepAliveTimeout = 0;
+	await once(node.listen(0, '127.0.0.1'), 'listening');
+	t.after(() => node.close().closeAllConnections());
+	const client = new covey.Client({ address: `127.0.0.1:${node.address().port}`, token: 'token' });
+	const port = async () => {
+		await new Promise(setImmediate); // The last connection returns to its pool.
+		return client.invoke('task');
+	};
+	const first = await port();
+	assert.equal(await port(), first);
+	const now = performance.now.bind(performance);
+	t.mock.method(performance, 'now', () => now() + 78_000);
+	assert.notEqual(await port(), first);
 });

@@ -126,6 +126,7 @@ class Error(Exception):
     platform: bool
     unhandled: bool
     ids: Sequence[str | None]
+    retry_id: str | None
     def __init__(
         self,
         type: str,
@@ -301,6 +302,8 @@ class Client:
         replace: bool = False,
         delay: _Seconds | datetime | None = None,
         attributes: Mapping[str, object] | None = None,
+        timeout: _Seconds | None = None,
+        retry_id: str | None = None,
     ) -> CallID: ...
     async def asubmit(
         self,
@@ -314,6 +317,8 @@ class Client:
         replace: bool = False,
         delay: _Seconds | datetime | None = None,
         attributes: Mapping[str, object] | None = None,
+        timeout: _Seconds | None = None,
+        retry_id: str | None = None,
     ) -> CallID: ...
     def submit_all(
         self,

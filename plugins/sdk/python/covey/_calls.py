@@ -23,8 +23,9 @@ if TYPE_CHECKING:
     Steps = Generator[Any, Any, T]  # See _sync_and_async.
     Fields = dict[str, Any]
 
-# In seconds: the longest wait that a node serves, and the time that its answer may take.
-_MAX_WAIT, _ANSWER_TIME = 30.0, 1.0
+# In seconds: how long a node holds the first request of a wait, and the later ones. Load balancers commonly allow a response 15 s.
+_FIRST_HOLD, _MAX_HOLD = 1.0, 10.0
+_ANSWER_TIME = 1.0  # that an answer may take after the timeout
 _ENDED = ("succeeded", "failed", "cancelled")
 # The API leaves these fields of a status out while they have these values.
 _STATUS_DEFAULTS = {
@@ -120,7 +121,10 @@ class Client(Operations):
         if "response" in call:
             reply = Reply(b64decode(call["response"]), call.get("content_type", ""))
         else:
-            reply = yield "result", id, b"", "", _options(None, app=app)
+            try:
+                reply = yield "result", id, b"", "", _options(None, app=app)
+            except NotStarted as err:
+                raise _unreadable(id, err) from None
         if call.get("started_execution"):
             raise Error("InvalidRequest", f"the function is durable, so the call has only started {reply.text()}", platform=True)
         if call.get("http_status", 0) >= 300:
@@ -248,21 +252,30 @@ def _until(done: Callable[[Fields], bool], op: str, target: str, timeout: float 
     """Repeat a request that the node holds until its answer is done. After a first answer, this outlasts an outage."""
     deadline = float("inf") if timeout is None else time.monotonic() + _millis(timeout) / 1000
     state: Fields | None = None
+    hold = _FIRST_HOLD
     while True:
         left = max(deadline - time.monotonic(), 0)
         limit = None if timeout is None else _millis(left + _ANSWER_TIME)
         try:
-            answer: Fields = (yield op, target, b"", "", _options(None, app=app, wait=_millis(min(left, _MAX_WAIT)), timeout=limit)).json()
+            answer: Fields = (yield op, target, b"", "", _options(None, app=app, wait=_millis(min(left, hold)), timeout=limit)).json()
             if done(answer):
                 return answer
             state = answer
         except Error as err:
-            if state is None or not (isinstance(err, NotStarted) or err.type == "OutcomeUnknown"):
+            if not (isinstance(err, NotStarted) or err.type == "OutcomeUnknown"):
                 raise
+            if state is None:
+                raise _unreadable(target, err) from None
+        hold = min(2 * hold, _MAX_HOLD)
         if time.monotonic() >= deadline:
             reason = state.get("reason")
             raise Timeout(f"{target} has not ended within the timeout" + (f"; its last attempt failed: {reason}" if reason else ""))
         yield 0.1  # A node that drains answers at once.
+
+
+def _unreadable(target: str, err: Error) -> Error:
+    """Return the error of a wait that no node has served. NotStarted would invite the caller to submit again."""
+    return Error("Unavailable", f"cannot read the outcome of {target}, which may be running or finished; wait again ({err.message})", platform=True)
 
 
 def _failure(call: Fields) -> Error:

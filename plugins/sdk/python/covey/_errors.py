@@ -9,6 +9,8 @@ class Error(Exception):
 
     ids: "list[str | None] | tuple[()]" = ()
     """If submit_all has raised it, the id of each call that is stored, or None."""
+    retry_id: "str | None" = None
+    """If submit has raised it and the call may have been stored, what to pass to submit for a safe repetition."""
 
     def __init__(self, type, message="", *, final=False, retry_after=0.0, stack="", platform=False, unhandled=False):
         super().__init__(type, message)

@@ -27,7 +27,7 @@ Handler = Callable[[Any, Any], Any]
 
 _DAY = 24 * 3600
 _MAX_BODY = 6 << 20  # the default of --max-body
-_OPTIONS = {*OPTIONS, "covey-timeout"}
+_OPTIONS = {*OPTIONS, "covey-timeout", "covey-retry-id"}
 
 
 @dataclass

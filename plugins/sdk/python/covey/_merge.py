@@ -1,22 +1,27 @@
-"""Lets the submissions that arrive during a request to their function share the next one. See docs/adr/0150-merged-submissions.md."""
+"""Lets the submissions that arrive during a request to their function share the next one. See docs/adr/0150-merged-submissions.md.
+
+The calls of one request are a batch. The first of its callers sends it, and the others wait for their outcomes.
+If the sender is cancelled or interrupted, the next caller takes over. A batch keeps its ids, so that is safe at any time.
+"""
 
 from __future__ import annotations
 
-import asyncio
-import copy
-from collections import deque
-from collections.abc import Callable, Hashable, Sequence
-from concurrent.futures import Future, InvalidStateError
-from functools import partial
+import math
+import threading
+import time
+from collections.abc import Hashable, Sequence
 from typing import Any, Protocol
 
 from ._errors import Error
 from ._host import Reply
-from ._http import background
+from ._http import IO
 from ._options_gen import MAX_BODY, MAX_BYTES, MAX_CALLS
+from ._transport import new_ids
 
 # In seconds: the longest that a submission waits for the request before it, which may be far away or stuck.
 _LINGER = 0.005
+# In seconds: a request has one deadline, so only calls whose deadlines are this close share it.
+_DEADLINE_SPREAD = 0.05
 # About what a call takes in its request's transaction, besides its payload and its options.
 _FIELD_BYTES = 512
 
@@ -24,138 +29,121 @@ _FIELD_BYTES = 512
 class Operation(Protocol):
     body: bytes
     options: dict[str, str]
+    deadline: float
+    progress: float  # when it began, or when a request that it has waited for succeeded
 
-    async def submit_alone(self) -> Reply: ...
-
-    async def submit_together(self, operations: Sequence[Any]) -> list[Reply | Error]: ...
+    async def submit(self, operations: Sequence[Any], ids: list[str], is_repeat: bool) -> list[Reply | Error]: ...
 
 
-def merger() -> Merger:
-    """Return this process's Merger. A fork has its own, so it never sends its parent's calls."""
-    http = background()
-    return http.shared.get(Merger) or http.shared.setdefault(Merger, Merger(http.loop))
+async def submit(io: IO, function: Hashable, operation: Operation) -> Reply:
+    """Return the receipt of a call once it is stored."""
+    line = io.lines.get(function) or io.lines.setdefault(function, _Line())
+    call = _Call(operation, io)
+    try:
+        batch = line.join(call)
+        while batch.outcomes is None:
+            if batch.callers[0] is call:
+                await line.send(batch, call)
+            else:
+                await call.signal.wait(math.inf)
+    finally:
+        line.leave(call)
+    outcome = batch.outcomes[call]
+    if isinstance(outcome, Error):
+        raise outcome
+    return outcome
 
 
 class _Call:
-    def __init__(self, operation: Operation) -> None:
-        self.operation, self.future = operation, Future[Reply]()
+    def __init__(self, operation: Operation, io: IO) -> None:
+        self.operation, self.signal = operation, io.signal()
         options, size = operation.options, len(operation.body)
-        self.cost = MAX_BYTES if size > MAX_BODY else _FIELD_BYTES + size + sum(map(len, options)) + sum(map(len, options.values()))
+        is_alone = size > MAX_BODY or "covey-retry-id" in options
+        self.cost = MAX_BYTES if is_alone else _FIELD_BYTES + size + sum(map(len, options)) + sum(map(len, options.values()))
         self.keys = [key for key in (options.get("covey-key"), options.get("covey-dedup")) if key]
-
-    def end(self, outcome: Reply | BaseException) -> None:
-        try:
-            if isinstance(outcome, Reply):
-                self.future.set_result(outcome)
-            else:
-                self.future.set_exception(outcome)
-        except InvalidStateError:
-            pass  # The caller has given up.
+        self.batch: _Batch | None = None
 
 
-class Merger:
-    """A process's submissions. Only submit may be called outside the loop. It takes no lock, which a signal's handler could find held."""
+class _Batch:
+    def __init__(self, first: _Call, previous: _Batch | None) -> None:
+        self.callers: list[_Call] = []  # those that still wait; the first is the sender
+        self.sent: list[_Call] = []  # the calls of the request, once it has begun
+        self.ids: list[str] = []
+        self.has_ended = False
+        self.outcomes: dict[_Call, Reply | Error] | None = None
+        self.cost, self.deadline = 0, first.operation.deadline
+        self.keys: set[str] = set()  # ordering keys and idempotency keys, with which a later call must not overtake
+        self.previous = previous  # the batch that it lingers for
+        self.due = time.monotonic() + _LINGER
 
-    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
-        self._loop = loop
-        self._arrived: deque[tuple[Hashable, _Call]] = deque()
-        self._is_woken = False
-        self._lines: dict[Hashable, _Line] = {}
-
-    def submit(self, function: Hashable, operation: Operation) -> Future[Reply]:
-        """Return the future of the call's id. Cancelling that keeps the call from being sent, unless it has been."""
-        call = _Call(operation)
-        self._arrived.append((function, call))
-        if not self._is_woken:
-            try:
-                self._is_woken = True
-                self._loop.call_soon_threadsafe(self._take)
-            except BaseException:  # as Ctrl-C
-                self._is_woken = False
-                call.future.cancel()
-                raise
-        return call.future
-
-    def _take(self) -> None:
-        self._is_woken = False
-        grown = set()
-        for _ in range(len(self._arrived)):
-            function, call = self._arrived.popleft()
-            line = self._lines.get(function)
-            if line is None:
-                line = self._lines[function] = _Line(self._loop, partial(self._lines.pop, function))
-            line.waiting.append(call)
-            grown.add(line)
-        for line in grown:
-            line.flush()
+    def takes(self, call: _Call) -> bool:
+        has_room = len(self.callers) < MAX_CALLS and self.cost + call.cost <= MAX_BYTES
+        return not self.sent and has_room and math.isclose(self.deadline, call.operation.deadline, rel_tol=0, abs_tol=_DEADLINE_SPREAD)
 
 
 class _Line:
-    """The submissions of one function, in their order."""
+    """The batches of one function that have not ended, in their order."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, forget: Callable[[], object]) -> None:
-        self.waiting: deque[_Call] = deque()
-        self._loop, self._forget = loop, forget
-        self._held: set[str] = set()  # the ordering keys and idempotency keys in flight, with which a later call could overtake
-        self._requests: set[asyncio.Task[None]] = set()
-        self._latest: asyncio.Task[None] | None = None  # the request for which further calls wait
-        self._timer: asyncio.TimerHandle | None = None
+    def __init__(self) -> None:
+        self._lock = threading.Lock()  # guards the batches, and is never held during a wait
+        self._batches: list[_Batch] = []
+        self._stored = 0.0  # when a request last succeeded
 
-    def flush(self, is_late: bool = False) -> None:
-        """Send the calls that fill a request, and the others too unless they can wait for the latest one."""
-        sends_all = is_late or self._latest is None
-        while count := self._next_request():
-            may_grow = count == len(self.waiting) and self.waiting[0].cost < MAX_BYTES
-            if may_grow and not sends_all:
-                break
-            calls = [self.waiting.popleft() for _ in range(count)]
-            if calls := [call for call in calls if not call.future.cancelled()]:
-                self._start(calls)
-        if self.waiting and not sends_all:
-            self._timer = self._timer or self._loop.call_later(_LINGER, self.flush, True)
-        elif self._timer:
-            self._timer.cancel()
-            self._timer = None
-        if not self._requests:
-            self._forget()
+    def join(self, call: _Call) -> _Batch:
+        with self._lock:
+            batch = self._batches[-1] if self._batches else None
+            if batch is None or not batch.takes(call):
+                if batch and not batch.sent:  # It can grow no more.
+                    batch.previous = None
+                    batch.callers[0].signal.set()
+                lingers = batch and max(batch.cost, call.cost) < MAX_BYTES  # An upload neither waits nor is waited for.
+                batch = _Batch(call, batch if lingers else None)
+                self._batches.append(batch)
+            call.batch = batch
+            batch.callers.append(call)
+            batch.cost += call.cost
+            batch.keys.update(call.keys)
+            return batch
 
-    def _next_request(self) -> int:
-        size = 0
-        for count, call in enumerate(self.waiting):
-            size += call.cost
-            if count == MAX_CALLS or count and size > MAX_BYTES or not self._held.isdisjoint(call.keys):
-                return count
-        return len(self.waiting)
+    async def send(self, batch: _Batch, sender: _Call) -> None:
+        """Make a batch's request in its turn, and set the outcomes."""
+        is_repeat = bool(batch.sent)
+        while not is_repeat and (seconds := self._begin(batch)):
+            await sender.signal.wait(seconds)
+        sender.operation.progress = max(sender.operation.progress, self._stored)
+        outcomes = await sender.operation.submit([call.operation for call in batch.sent], batch.ids, is_repeat)
+        if any(isinstance(outcome, Reply) for outcome in outcomes):
+            self._stored = time.monotonic()
+        batch.outcomes = dict(zip(batch.sent, outcomes))
 
-    def _start(self, calls: list[_Call]) -> None:
-        keys = [key for call in calls for key in call.keys]
-        self._held.update(keys)
-        request = self._loop.create_task(self._send(calls))
-        self._requests.add(request)
-        if calls[0].cost < MAX_BYTES:  # Nobody waits for an upload.
-            self._latest = request
+    def _begin(self, batch: _Batch) -> float:
+        """Close a batch to further calls and return 0, or return the seconds for which it may still have to wait."""
+        with self._lock:
+            now = time.monotonic()
+            earlier = self._batches[: self._batches.index(batch)]
+            if now < batch.deadline and any(not batch.keys.isdisjoint(other.keys) for other in earlier):
+                return batch.deadline - now
+            if now < batch.due and batch.previous in earlier:
+                return batch.due - now
+            batch.previous = None
+            batch.ids = new_ids(len(batch.callers))
+            batch.sent = list(batch.callers)
+            return 0
 
-        def give_up(future: Future[Reply]) -> None:
-            if future.cancelled() and all(call.future.cancelled() for call in calls):
-                self._loop.call_soon_threadsafe(request.cancel)
-
-        def go_on(_: object) -> None:
-            self._held.difference_update(keys)
-            self._requests.remove(request)
-            if self._latest is request:
-                self._latest = None
-            self.flush()
-
-        request.add_done_callback(go_on)
-        for call in calls:
-            call.future.add_done_callback(give_up)
-
-    async def _send(self, calls: list[_Call]) -> None:
-        first = calls[0].operation
-        outcomes: Sequence[Reply | BaseException]
-        try:
-            outcomes = [await first.submit_alone()] if len(calls) == 1 else await first.submit_together([call.operation for call in calls])
-        except Exception as err:
-            outcomes = [copy.copy(err) if n and isinstance(err, Error) else err for n in range(len(calls))]
-        for call, outcome in zip(calls, outcomes):
-            call.end(outcome)
+    def leave(self, call: _Call) -> None:
+        """Take out a caller that has an outcome or has given up, and wake the callers that depend on it."""
+        batch, call.batch = call.batch, None  # A cycle would keep the payloads in memory.
+        if batch is None or batch.has_ended:
+            return
+        with self._lock:
+            if batch.has_ended:
+                return
+            batch.callers.remove(call)
+            if batch.outcomes is None and batch.callers:
+                batch.callers[0].signal.set()
+                return
+            self._batches.remove(batch)
+            batch.has_ended = True
+            woken = [other.callers[0] for other in self._batches if not other.sent] + batch.callers
+        for other in woken:
+            other.signal.set()

@@ -8,7 +8,7 @@ from base64 import b64decode
 
 from . import _host
 from ._context import current
-from ._errors import Conflict, Error, NotFound
+from ._errors import Conflict, Error, NotFound, Timeout
 from ._host import Reply, encode
 
 _PART_SIZE = 5 << 20  # How much of a large object one host call transfers.
@@ -367,7 +367,9 @@ class Operations:
 
     invoke, ainvoke = _sync_and_async(_invoke)
 
-    def _submit(self, name, payload=None, *, group=None, priority=None, key=None, dedup=None, replace=False, delay=None, attributes=None):
+    def _submit(
+        self, name, payload=None, *, group=None, priority=None, key=None, dedup=None, replace=False, delay=None, attributes=None, timeout=None, retry_id=None
+    ):
         """Invoke a function asynchronously and return its CallID once it is persisted.
 
         The call survives a restart of every node and is retried on failure.
@@ -378,9 +380,18 @@ class Operations:
         dedup: further calls with the same id are dropped for ten minutes, unless this one is cancelled. They get this call's id, with duplicate set.
         replace: take the place of the waiting call with the same dedup instead.
         delay: the seconds, or the timedelta, before the call may begin. An aware datetime names that moment instead.
+        timeout: the seconds after which submit gives up. Outside a function, the default is ten seconds without progress.
+        retry_id: that of an earlier submit's error. The cluster then stores the call only if it has not yet.
+
+        NotStarted means that the call is not stored, and an Error of the type OutcomeUnknown that it may be.
         """
         options = _call_options(attributes, group=group, priority=priority, key=key, delay=delay, dedup=dedup, replace=replace)
-        return _call_id((yield ("submit", name, *encode(payload), options)))
+        if timeout is not None or retry_id is not None:
+            options += _options(None, timeout=_millis(timeout), **{"retry-id": retry_id})
+        try:
+            return _call_id((yield ("submit", name, *encode(payload), options)))
+        except Timeout as err:
+            raise Error("OutcomeUnknown", f"the call may have been stored: {err.message}", platform=True) from None
 
     submit, asubmit = _sync_and_async(_submit)
 

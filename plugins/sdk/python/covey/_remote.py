@@ -2,23 +2,24 @@
 
 from __future__ import annotations
 
-import asyncio
-import concurrent.futures
+import copy
 import json
+import math
 import os
 import re
+import threading
+import time
 from base64 import b64encode
 from collections.abc import Sequence
 from typing import Any
 from urllib.parse import parse_qsl, quote, urlencode
 
-from . import _settings
+from . import _merge, _settings
 from ._calls import call_ids, check_attributes, pack, status_error, submission
-from ._errors import Error, Timeout
+from ._errors import Conflict, Error, NotStarted, Timeout
 from ._host import Reply, receipt
-from ._http import CONFIRM_ABOVE, background
-from ._merge import merger
-from ._options_gen import OPTIONS, PACKED_TYPE
+from ._http import IO, LARGE, Blocking, Response, run
+from ._options_gen import MAX_BODY, OPTIONS, PACKED_TYPE
 from ._transport import QUICK, SLOW, Request, Transport, error_of, new_id, new_ids
 
 Options = Sequence[tuple[str, str]]
@@ -26,6 +27,27 @@ Options = Sequence[tuple[str, str]]
 _HEADERS = {name: header for name, (_, header, _) in OPTIONS.items() if header}
 # What a header carries unchanged.
 _HEADER_VALUE = re.compile(r"(?! )[^\x00-\x1f\x7f\ud800-\udfff]*(?<! )")
+# How many waits of a process the nodes hold at a time. Further ones poll.
+_MAX_HELD = 256
+
+
+class _Process:
+    """What the clients of a process share. A fork makes its own, so it never uses its parent's connections, locks or calls."""
+
+    def __init__(self) -> None:
+        self.blocking = Blocking()
+        self.loops: dict[Any, Any] = {}
+        self.transports: dict[_settings.Settings, Transport] = {}
+        self.held: set[_Operation] = set()
+        self.busy: set[int] = set()  # the threads that are in a blocking call
+
+
+# Some servers fork without Python's hooks, so the process ID tells a fork.
+_processes: dict[int, _Process] = {}
+
+
+def _process() -> _Process:
+    return _processes.get(os.getpid()) or _processes.setdefault(os.getpid(), _Process())
 
 
 class Remote:
@@ -37,26 +59,34 @@ class Remote:
         self._settings: _settings.Settings | None = None
 
     def call(self, op: str, target: str, body: bytes, content_type: str, context: object, options: Options = ()) -> Reply:
-        running = self._start(op, target, body, content_type, options)
+        process, thread = _process(), threading.get_ident()
+        if thread in process.busy:  # A signal's handler must not wait for the call that it has interrupted, so it shares nothing.
+            return run(self._serve(Blocking(), op, target, body, content_type, options))
         try:
-            return running.result()
+            process.busy.add(thread)
+            return run(self._serve(process.blocking, op, target, body, content_type, options))
         finally:
-            running.cancel()  # as after Ctrl-C
+            process.busy.discard(thread)
 
     async def acall(self, op: str, target: str, body: bytes, content_type: str, context: object, options: Options = ()) -> Reply:
-        return await asyncio.wrap_future(self._start(op, target, body, content_type, options))
+        from ._aio import on_this_loop
 
-    def _start(self, op: str, target: str, body: bytes, content_type: str, options: Options) -> concurrent.futures.Future[Reply]:
+        process = _process()
+        return await self._serve(await on_this_loop(process.loops, process.blocking), op, target, body, content_type, options)
+
+    async def _serve(self, io: IO, op: str, target: str, body: bytes, content_type: str, options: Options) -> Reply:
         if op == "progress":
             raise RuntimeError("only a handler can report progress; in a test, see covey.testing")
         if self._settings is None:
             self._settings = _settings.find(*self._given)
         app = self._app or os.environ.get("COVEY_APP") or "default"
-        operation = _Operation(self._settings, app, op, target, bytes(body), content_type, dict(options))
+        operation = _Operation(io, self._settings, app, op, target, bytes(body), content_type, dict(options))
         if op != "submit":
-            return background().run(operation.run())
+            return await operation.run()
         check_attributes(operation.attributes)
-        return merger().submit((self._settings, operation.app, target), operation)
+        if not re.fullmatch(r"[0-9A-Z]{26}", operation.options.get("covey-retry-id", "0" * 26)):
+            raise _invalid("retry_id must be that of an earlier submission's error; for a key of your own, use dedup")
+        return await _merge.submit(io, (self._settings, operation.app, target), operation)
 
 
 _default = Remote()
@@ -68,27 +98,34 @@ def from_environment() -> Remote:
 
 
 class _Operation:
-    def __init__(self, settings: _settings.Settings, app: str, op: str, target: str, body: bytes, content_type: str, options: dict[str, str]) -> None:
+    def __init__(
+        self, io: IO, settings: _settings.Settings, app: str, op: str, target: str, body: bytes, content_type: str, options: dict[str, str]
+    ) -> None:
+        self.io, self.progress, self.lost = io, time.monotonic(), ""
         self.settings, self.op, self.target, self.body, self.content_type, self.options = settings, op, target, body, content_type, options
         self.app = options.pop("covey-app", app)
-        self.timeout = options.pop("covey-timeout", None)
+        self.deadline = self.progress + float(options.pop("covey-timeout", "inf")) / 1000
         options.pop("covey-no-group", None)  # Only a function's calls inherit a group.
-        self.attributes = {name: value for name, value in options.items() if name not in OPTIONS}
+        self.attributes = {name: value for name, value in options.items() if name not in OPTIONS and name != "covey-retry-id"}
 
     async def run(self) -> Reply:
         serve = getattr(self, "_" + self.op.replace("-", "_"), self._item)
         try:
-            return await asyncio.wait_for(serve(), None if self.timeout is None else int(self.timeout) / 1000)
-        except asyncio.TimeoutError:
-            raise Timeout(f"no answer to {self.op} {self.target} within the timeout") from None
+            return await serve()
+        except Error as err:
+            if time.monotonic() >= self.deadline and (isinstance(err, NotStarted) or err.platform and err.type == "OutcomeUnknown"):
+                raise Timeout(f"no answer to {self.op} {self.target} within the timeout") from None
+            raise
 
-    async def _perform(self, request: Request) -> Any:
-        http = background()
-        if self.settings not in http.shared:
-            http.shared[self.settings] = Transport(self.settings, http)
-        if len(request.body) > CONFIRM_ABOVE:
+    async def _perform(self, request: Request) -> Response:
+        transports = _process().transports
+        transport = transports.get(self.settings) or transports.setdefault(self.settings, Transport(self.settings))
+        if len(request.body) > LARGE:
             request.seconds = SLOW
-        return await http.shared[self.settings].perform(request)
+        request.deadline, request.lost = self.deadline, self.lost
+        if self.op in ("submit", "submit-all", "send") and self.deadline == math.inf:
+            request.progress = self.progress
+        return await transport.perform(self.io, request)
 
     async def _json(self, path: str, value: object, repeat: str = "safe", seconds: int = QUICK) -> Any:
         response = await self._perform(Request("POST", path, json.dumps(value).encode(), {"Content-Type": "application/json"}, repeat, seconds))
@@ -125,44 +162,70 @@ class _Operation:
             raise status_error(response.status, response.body)
         return Reply(response.body, response.headers.get("content-type", ""))
 
-    async def submit_alone(self) -> Reply:
-        headers = {header: self.options[name] for name, header in _HEADERS.items() if name in self.options}
-        if all(map(_HEADER_VALUE.fullmatch, headers.values())):
-            if self.attributes:
-                headers["X-Covey-More-Attributes"] = urlencode(self.attributes)
-            request = self._call_request({**headers, "X-Covey-Async": "true"}, "safe", QUICK, "quick")
-            accepted = json.loads((await self._perform(request)).body)
-            # With the request's own id, the earlier call is only its first attempt.
-            return receipt(accepted["id"], accepted.get("duplicate") and accepted["id"] != request.id)
-        # The request for many calls is JSON, which holds any key.
-        (outcome,) = await self.submit_together([self])
-        if isinstance(outcome, Error):
-            raise outcome
-        return outcome
+    async def submit(self, operations: Sequence[_Operation], ids: list[str], is_repeat: bool) -> list[Reply | Error]:
+        """Store the calls of operations with this one's target under some ids, and return the receipt or the error of each."""
+        retry_id = self.options.get("covey-retry-id")
+        if retry_id or is_repeat:
+            self.lost = "an earlier attempt got no answer"
+        try:
+            if retry_id:
+                ids = [retry_id]
+                return [await self._submit_again(retry_id)]
+            return [await self._submit_alone(ids[0])] if len(operations) == 1 else await self._submit_together(operations, ids)
+        except Error as err:
+            return [_failure_of(err, id_) for id_ in ids]
 
-    async def submit_together(self, operations: Sequence[Any]) -> list[Reply | Error]:
-        """Store the calls of operations with this one's target, and return the receipt or the error of each."""
+    async def _submit_again(self, id_: str) -> Reply | Error:
+        """Repeat a call, which may have gone alone or in a merged request. See docs/adr/0150-merged-submissions.md."""
+        if len(self.body) <= MAX_BODY and "covey-dedup" not in self.options:
+            self.options["covey-dedup"] = "id:" + id_  # A node gives this key to a call that goes alone.
+            try:
+                (outcome,) = await self._submit_together([self], [id_], repeat="safe")
+            except Conflict:  # The merged request is stored.
+                return receipt(id_)
+            if isinstance(outcome, Error) or outcome.attributes["covey-id"] == id_:
+                return outcome
+            # The repeat of another call has used the request's key, so the merged request will never be stored.
+        return await self._submit_alone(id_)
+
+    async def _submit_alone(self, id_: str) -> Reply | Error:
+        headers = {header: self.options[name] for name, header in _HEADERS.items() if name in self.options}
+        if not all(map(_HEADER_VALUE.fullmatch, headers.values())):  # The request for many calls is JSON, which holds any key.
+            if "covey-dedup" not in self.options:
+                self.options["covey-dedup"] = "id:" + id_
+            return (await self._submit_together([self], [id_], key=id_))[0]
+        if self.attributes:
+            headers["X-Covey-More-Attributes"] = urlencode(self.attributes)
+        request = self._call_request({**headers, "X-Covey-Async": "true"}, "safe", QUICK, "quick")
+        request.id = id_
+        accepted = json.loads((await self._perform(request)).body)
+        # With the request's own id, the earlier call is only its first attempt.
+        return receipt(accepted["id"], accepted.get("duplicate") and accepted["id"] != id_)
+
+    async def _submit_together(
+        self, operations: Sequence[_Operation], ids: list[str], key: str = "", repeat: str = "publishes"
+    ) -> list[Reply | Error]:
         calls = [submission(one.body, one.content_type, one.options) for one in operations]
         for call, one in zip(calls, operations):
             if one.attributes:
                 call["attributes"] = one.attributes
-        answer = await self._store({"calls": calls}, [one.body for one in operations])
+        answer = await self._store({"calls": calls, "key": key or ids[0][:-2]}, [one.body for one in operations], ids, repeat)
         errors = (error_of({"code": call["code"], "detail": call["reason"], "resend": "no"}) for call in answer.get("refused", ()))
         return [receipt(id_, id_.duplicate) if id_ else next(errors) for id_ in call_ids(answer)]
 
     async def _submit_all(self) -> Reply:
         head, _, payloads = self.body.partition(b"\n")
-        return Reply(json.dumps(await self._store(json.loads(head), [payloads])).encode())
+        request = {**json.loads(head), "key": new_id()}
+        return Reply(json.dumps(await self._store(request, [payloads], new_ids(len(request["calls"])), "publishes")).encode())
 
-    async def _store(self, request: dict[str, Any], payloads: list[bytes]) -> Any:
+    async def _store(self, request: dict[str, Any], payloads: list[bytes], ids: list[str], repeat: str) -> Any:
         """Give a request's calls their ids, and add those to the answer, with "" for a refused call."""
         name, qualifier = self._function()
-        ids = new_ids(len(request["calls"]))
         for call, id_ in zip(request["calls"], ids):
             call["id"] = id_
         headers = {"Content-Type": PACKED_TYPE}
-        body = pack({**request, "key": new_id(), "qualifier": qualifier}, payloads)
-        answer = json.loads((await self._perform(Request("POST", self._path("functions", name, "submissions"), body, headers, "publishes"))).body)
+        body = pack({**request, "qualifier": qualifier}, payloads)
+        answer = json.loads((await self._perform(Request("POST", self._path("functions", name, "submissions"), body, headers, repeat))).body)
         changed = {call["id"]: call.get("original", "") for call in answer.get("refused", []) + answer.get("duplicates", [])}
         return {**answer, "ids": [changed.get(id_, id_) for id_ in ids]}
 
@@ -176,8 +239,18 @@ class _Operation:
 
     async def _watch(self, collection: str, response: str = "") -> Reply:
         wait = int(self.options.get("covey-wait", 0))
+        held = _process().held
+        if wait and len(held) >= _MAX_HELD:
+            if wait > 1000:  # The first request of a wait is shorter, so a call that has ended is seen at once.
+                await self.io.sleep(wait / 1000)
+            wait = 1
         path = self._path(collection, self.target, wait=wait and f"{wait}ms", response=wait and response)
-        return Reply((await self._perform(Request("GET", path, seconds=QUICK + wait // 1000, lane="wait" if wait else "quick"))).body)
+        try:
+            if wait > 1:
+                held.add(self)
+            return Reply((await self._perform(Request("GET", path, seconds=QUICK + wait // 1000, lane="wait" if wait > 1 else "quick"))).body)
+        finally:
+            held.discard(self)
 
     async def _status(self) -> Reply:
         return await self._watch("invocations", response="true")
@@ -223,6 +296,15 @@ class _Operation:
         response = await self._perform(request)
         attributes = dict(parse_qsl(response.headers.get("x-covey-reply", ""), keep_blank_values=True))
         return Reply(response.body, attributes.pop("covey-content-type", ""), attributes)
+
+
+def _failure_of(err: Error, id_: str) -> Error:
+    """Return one call's own copy of its request's error."""
+    own = copy.copy(err)
+    if err.type == "OutcomeUnknown":
+        own.retry_id = id_
+        own.message = f"the call may have been stored; to repeat it safely, submit it with retry_id={id_!r} ({err.message})"
+    return own
 
 
 def _invalid(message: str) -> Error:

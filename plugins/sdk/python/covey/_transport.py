@@ -1,13 +1,15 @@
 """Brings a request to a node that answers, and repeats it where that is safe. Every request outside a function passes here.
 
-The rules are those of Go's client, in node/client/send.go. All of this runs on the loop of _http.Background.
+The rules are those of Go's client, in node/client/send.go. All threads and event loops of a process share a Transport. It takes no lock,
+because a lost update of what it knows about a node costs at most an attempt or a probe.
 """
 
 from __future__ import annotations
 
-import asyncio
+import functools
 import itertools
 import json
+import math
 import os
 import random
 import ssl
@@ -18,7 +20,7 @@ from typing import Any
 from . import _trust
 from ._calls import function_error
 from ._errors import Conflict, Error, NotFound, NotStarted, Timeout
-from ._http import CONFIRM_ABOVE, Background, Broken, Exchange, Response, Untrusted
+from ._http import IO, LARGE, SILENCE, Broken, Exchange, Response, Untrusted
 from ._settings import NotConfigured, Settings
 
 _ATTEMPTS = 10
@@ -28,8 +30,10 @@ _BACKOFF_MIN, _BACKOFF_MAX = 0.05, 2.0
 _SUSPECT, _SILENT = 3, 10
 # Behind a load balancer, another node may answer the probes for a frozen one. So every attempt has a limit of its own.
 QUICK, SLOW = 15, 3600
-# The connections to one node. Requests that it holds have their own, so that they delay no others.
-_LANES = {"quick": 64, "invoke": 256, "wait": 256}
+# A submission without a timeout gives up after this many seconds without progress, over all of its attempts.
+PATIENCE = 10
+# A request has to wait for the probe of a failed node. So the next probe comes after this many times as long as a failure took.
+_PROBE_SPACING = 30
 # The types that the API's codes have in a function.
 _ERROR_TYPES = {
     "bad_request": "InvalidRequest",
@@ -52,7 +56,7 @@ def new_id() -> str:
 
 
 def new_ids(count: int) -> list[str]:
-    """Return up to 1,024 ULIDs that sort in their order."""
+    """Return up to 1,024 ULIDs that sort in their order, and differ only in their last two characters."""
     first = new_id()[:-2]
     return [first + last for last in _DIGIT_PAIRS[:count]]
 
@@ -71,6 +75,12 @@ class Request:
     seconds: int = QUICK
     lane: str = "quick"
     id: str = field(default_factory=new_id)
+    deadline: float = math.inf  # by time.monotonic, as are the other times
+    progress: float = math.inf  # The request gives up PATIENCE seconds after this.
+    lost: str = ""  # why an earlier attempt may have run
+
+    def left(self) -> float:
+        return min(self.deadline, self.progress + PATIENCE) - time.monotonic()
 
 
 @dataclass(eq=False)
@@ -78,137 +88,155 @@ class _Node:
     base: str
     is_fallback: bool
     tls: ssl.SSLContext | None
-    lanes: dict[str, asyncio.Semaphore] = field(default_factory=lambda: {lane: asyncio.Semaphore(n) for lane, n in _LANES.items()})
     failed: float = 0  # when it last did, or 0 if it works
     heard: float = 0
-    probed: float = 0
-    probe: asyncio.Task[None] | None = None
+    next_probe: float = 0  # by a request that waits for it
+    next_chance: float = 0  # when a request probes it, if it has failed
+
+    def fail(self, since: float) -> None:
+        self.failed = time.monotonic()
+        self.next_chance = self.failed + max(1, _PROBE_SPACING * min(self.failed - since, 1))
 
 
 class Transport:
     """The nodes of one cluster."""
 
-    def __init__(self, settings: Settings, http: Background) -> None:
-        self._settings, self._http = settings, http
+    def __init__(self, settings: Settings) -> None:
+        self._settings = settings
+        self._trusting = functools.cache(_trust.trusting)
         self._turns = itertools.count(random.randrange(1000))
         bases = dict.fromkeys(settings.addresses + settings.fallbacks)
         try:
             self._nodes = [
-                _Node(base, base not in settings.addresses, _trust.trusting(settings.ca) if base.startswith("https:") else None) for base in bases
+                _Node(base, base not in settings.addresses, self._trusting(settings.ca) if base.startswith("https:") else None) for base in bases
             ]
         except (ssl.SSLError, TypeError) as err:
             raise NotConfigured(f"the CA is no certificate in PEM: {err}") from None
 
-    async def perform(self, request: Request) -> Response:
+    async def perform(self, io: IO, request: Request) -> Response:
         """Return a node's response, or raise the Error that a function would get."""
         tried: list[_Node] = []  # in this round over all nodes
-        lost = ""  # why an earlier attempt may have run
+        problem: dict[str, Any] = {"code": "unavailable", "detail": "the time ran out before the request's turn", "resend": "safe"}
         for attempt in itertools.count(1):
-            node = self._pick(tried)
+            if request.left() <= 0:
+                break
+            node = await self._pick(io, tried, request)
             tried = [] if len(tried) + 1 == len(self._nodes) else [*tried, node]
             headers = {**request.headers, "X-Covey-Request-Id": request.id, "Authorization": "Bearer " + self._settings.token}
-            if lost and request.repeat == "ask":
+            if request.lost and request.repeat == "ask":
                 headers["X-Covey-Resend"] = "unknown"
-            exchange = Exchange(request.method, node.base, request.path, headers, request.body)
+            exchange = Exchange(request.method, node.base, request.path, headers, request.body, request.lane, request.deadline)
+            began = time.monotonic()
             try:
-                response = await self._attempt(node, exchange, request)
+                response = await self._attempt(io, node, exchange, request)
                 problem = _problem_of(response, node.base, request)
                 if not problem:
                     return response
             except Broken as err:
-                node.failed = time.monotonic()
+                if time.monotonic() < request.deadline:  # A short timeout says nothing about the node.
+                    node.fail(began)
                 code = "untrusted" if isinstance(err, Untrusted) else "unavailable"
                 problem = {"code": code, "detail": f"{node.base}: {err}", "resend": "if_idempotent" if exchange.sent else "safe"}
             if problem["resend"] == "if_idempotent" and request.repeat != "reads":
-                lost = lost or problem["detail"]
+                request.lost = request.lost or problem["detail"]
             pause = problem.get("retry_after", 0)
             if problem["code"] == "draining" and len(self._nodes) > 1:
-                node.failed, pause = time.monotonic(), 0
+                node.fail(began)
+                pause = 0
             rounds = attempt // len(self._nodes)
             # A node without a quorum has already waited for an election, so only the others are worth trying.
             hopeless = problem["resend"] == "no" or rounds > 0 and problem["code"] in ("no_quorum", "untrusted")
-            if hopeless or attempt >= max(_ATTEMPTS, len(self._nodes)) or lost and request.repeat == "never":
+            if hopeless or attempt >= max(_ATTEMPTS, len(self._nodes)) or request.lost and request.repeat == "never":
                 break
             if rounds:
                 pause = max(pause, min(_BACKOFF_MIN * 2 ** (rounds - 1), _BACKOFF_MAX) * random.uniform(0.5, 1))
-            await asyncio.sleep(pause)
+            await io.sleep(max(min(pause, request.left()), 0))
         settled = problem["resend"] == "no" and problem["code"] != "not_idempotent" and request.repeat != "publishes"
-        if lost and not settled:
-            raise Error("OutcomeUnknown", f"request {request.id} may have taken effect: {lost}", platform=True)
+        if request.lost and not settled:
+            raise Error("OutcomeUnknown", f"request {request.id} may have taken effect: {request.lost}", platform=True)
         raise error_of(problem)
 
-    def _pick(self, tried: list[_Node]) -> _Node:
+    async def _pick(self, io: IO, tried: list[_Node], request: Request) -> _Node:
         """Take turns among the nodes that work. Failing that, return the one that has failed longest ago."""
         untried = [node for node in self._nodes if node not in tried]
         working = [node for node in untried if not node.failed]
         preferred = [node for node in working if not node.is_fallback]
-        for node in untried:
-            if node.failed and not (node.is_fallback and preferred):
-                self._check(node)
+        if 0 < len(working) < len(untried) and request.left() > _SUSPECT:
+            due = (node for node in untried if node.failed and node.next_chance <= time.monotonic() and not (node.is_fallback and preferred))
+            if node := next(due, None):
+                node.next_chance = time.monotonic() + _PROBE_SPACING
+                await self._probe(io, node, 1)
         if preferred:
             return preferred[next(self._turns) % len(preferred)]
         return working[0] if working else min(untried, key=lambda node: node.failed)
 
-    async def _attempt(self, node: _Node, exchange: Exchange, request: Request) -> Response:
-        """Wait for a response for as long as the node answers others. It counts its ticks, because this process may stand still too."""
-        sending = asyncio.ensure_future(self._send_in_turn(node, exchange, node.lanes[request.lane]))
-        is_large = len(exchange.body) > CONFIRM_ABOVE  # It may fill the link, and so delay the probes.
-        quiet = waited = 0
-        try:
-            while True:
-                tick = time.monotonic()
-                if (await asyncio.wait([sending], timeout=1))[0]:
-                    return sending.result()
-                quiet = 0 if node.heard >= tick else quiet + 1
-                waited += exchange.sent
-                if quiet:
-                    self._check(node)
-                if quiet >= _SUSPECT and not is_large:
-                    node.failed = time.monotonic()
-                    can_move = not exchange.sent or request.repeat not in ("ask", "never")
-                    if can_move and any(not other.failed for other in self._nodes):
-                        break
-                if quiet >= _SILENT or waited >= request.seconds:
-                    break
-        finally:
-            sending.cancel()
-        raise Broken("the node does not respond")
+    async def _attempt(self, io: IO, node: _Node, exchange: Exchange, request: Request) -> Response:
+        """Wait for a response for as long as the node answers others."""
+        is_large = len(exchange.body) > LARGE
+        tick, quiet, waited = time.monotonic(), 0.0, 0.0
 
-    async def _send_in_turn(self, node: _Node, exchange: Exchange, places: asyncio.Semaphore) -> Response:
-        async with places:
-            response = await self._send(node, exchange)
+        async def on_stall(io: IO) -> None:
+            nonlocal tick, quiet, waited
+            now = time.monotonic()
+            step = now - max(tick, exchange.moved)
+            if step > _SUSPECT + 2:  # That is longer than a probe and a stall, so this process has stood still.
+                request.progress += step - 1
+                step = 1
+            quiet = 0 if node.heard >= tick else step if exchange.moved >= tick else quiet + step
+            if is_large and request.progress < math.inf:  # A node that answers others is receiving or storing the body.
+                request.progress = max(request.progress, now - quiet)
+            waited += step * exchange.sent
+            tick = now
+            if quiet >= (2 * _SUSPECT if is_large else _SUSPECT):  # A large body may fill the link, and so delay the probes.
+                node.fail(now - quiet)
+                can_move = not exchange.sent or request.repeat not in ("ask", "never")
+                if can_move and any(not other.failed for other in self._nodes):
+                    raise Broken(SILENCE)
+            if quiet >= _SILENT or waited >= request.seconds or request.left() <= 0:
+                raise Broken(SILENCE)
+            seconds = min(quiet, _SUSPECT, request.left() - 1)
+            if seconds > 0.5 and now >= node.next_probe:
+                node.next_probe = now + seconds
+                await self._probe(io, node, seconds)
+
+        exchange.on_stall = on_stall
+        try:
+            response = await self._send(io, node, exchange)
+        finally:
+            exchange.on_stall = None  # It refers to the exchange, and the cycle would keep the body in memory.
         if response.headers.get("connection") != "close":  # A node that shuts down says that.
             node.failed = 0
         return response
 
-    async def _send(self, node: _Node, exchange: Exchange) -> Response:
-        exchange.tls = node.tls
+    async def _send(self, io: IO, node: _Node, exchange: Exchange) -> Response:
+        exchange.tls, deadline = node.tls, exchange.deadline
         try:
-            response = await self._http.send(exchange)
+            response = await io.send(exchange)
         except Untrusted:
             digest = _trust.hash_in(self._settings.token)
             if self._settings.ca or not digest:
                 raise
             # Python cannot see the chain of a certificate that it has rejected, so ask for the CA that the token names.
-            answer = await self._http.send(Exchange("GET", node.base, "/v1/ca?hash=" + digest, {}, tls=_trust.unverified()))
-            named = _trust.trusting(_trust.has_hash(answer.body, digest))
-            exchange.tls = node.tls = _trust.trusting("") if named is exchange.tls else named
-            response = await self._http.send(exchange)
+            asking = Exchange("GET", node.base, "/v1/ca?hash=" + digest, {"Connection": "close"}, tls=_trust.unverified())
+            asking.deadline = min(deadline, time.monotonic() + _SUSPECT)
+            named = self._trusting(_trust.has_hash((await io.send(asking)).body, digest))
+            exchange.tls = node.tls = self._trusting("") if named is exchange.tls else named
+            exchange.deadline = deadline
+            response = await io.send(exchange)
         node.heard = time.monotonic()
         return response
 
-    def _check(self, node: _Node) -> None:
-        """Find out in the background whether a node is ready, so that no request has to. An idle client sends no probes."""
-        if time.monotonic() - node.probed >= 0.9 and (node.probe is None or node.probe.done()):
-            node.probed = time.monotonic()
-            node.probe = asyncio.ensure_future(self._probe(node))
-
-    async def _probe(self, node: _Node) -> None:
+    async def _probe(self, io: IO, node: _Node, seconds: float) -> None:
+        """Find out whether a node is ready. Only a request in progress does that, so an idle client sends nothing."""
+        began = time.monotonic()
         try:
-            response = await asyncio.wait_for(self._send(node, Exchange("GET", node.base, "/readyz", {})), _SILENT / 2)
-            node.failed = 0 if response.status == 200 else time.monotonic()
-        except (Broken, asyncio.TimeoutError):
-            node.failed = time.monotonic()
+            is_ready = (await self._send(io, node, Exchange("GET", node.base, "/readyz", {}, lane="probe", deadline=began + seconds))).status == 200
+        except Broken:
+            is_ready = False
+        if is_ready:
+            node.failed = 0
+        else:
+            node.fail(began)
 
 
 def _problem_of(response: Response, base: str, request: Request) -> dict[str, Any]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import functools
 import hashlib
 import ssl
 from typing import Any
@@ -23,7 +22,6 @@ def has_hash(pem: bytes, digest: str) -> str:
     return ssl.DER_cert_to_PEM_cert(der) if hashlib.sha256(der).hexdigest() == digest else ""
 
 
-@functools.cache
 def trusting(ca: str) -> ssl.SSLContext:
     """Return a context that trusts the CAs in some PEM, or the system's if that is empty."""
     if not ca:
@@ -34,17 +32,22 @@ def trusting(ca: str) -> ssl.SSLContext:
     if roots and all(any(uri.startswith("covey:") for uri in _uris(root)) for root in roots):
         # A cluster's CA certifies only its nodes, and any of them may serve a request. So the name does not matter.
         context.check_hostname = False
-        context.sslobject_class, context.sslsocket_class = _ApiObject, _ApiSocket
+        context.sslobject_class = _ApiObject
     return context
 
 
-@functools.cache
 def unverified() -> ssl.SSLContext:
     """Return the context that fetches a CA, which is then checked by its hash. No token may travel with it."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     return context
+
+
+def check_peer(context: ssl.SSLContext, connected: Any) -> None:
+    """Finish the verification of a blocking socket. An event loop's connection does that in its handshake."""
+    if context.sslobject_class is _ApiObject:
+        _refuse_peer(connected.getpeercert())
 
 
 def _uris(certificate: Any) -> list[str]:
@@ -59,10 +62,4 @@ def _refuse_peer(certificate: Any) -> None:
 class _ApiObject(ssl.SSLObject):
     def do_handshake(self) -> None:
         super().do_handshake()
-        _refuse_peer(self.getpeercert())
-
-
-class _ApiSocket(ssl.SSLSocket):
-    def do_handshake(self, block: bool = False) -> None:
-        super().do_handshake(block)
         _refuse_peer(self.getpeercert())

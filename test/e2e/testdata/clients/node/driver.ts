@@ -73,7 +73,7 @@ export async function inside(step: Step): Promise<Fields> {
 		return { value: all };
 	} catch (err) {
 		if (err instanceof covey.CoveyError) {
-			return { error: { type: err.type, message: err.message, platform: err.platform, ids: err.ids } };
+			return { error: { type: err.type, message: err.message, platform: err.platform, ids: err.ids, notStarted: err.notStarted, retryId: err.retryId } };
 		}
 		return { error: { type: 'DriverFailed', message: String(err) } };
 	}

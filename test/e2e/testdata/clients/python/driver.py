@@ -22,6 +22,8 @@ def task(event, context):
         raise TypeError(event["crash"])
     if "status" in event:
         context.set_status(event["status"])
+    for n in range(event.get("headers", 0) if isinstance(event, dict) else 0):
+        context.set_attribute(f"x-detail-{n}", "x" * (60_000 // event["headers"]))
     if "sleep" in event:
         time.sleep(event["sleep"])
     if "steps" in event:
@@ -56,7 +58,8 @@ def plain(value, step):
 
 
 def failure(err):
-    return {"error": {"type": err.type, "message": err.message, "platform": err.platform, "ids": err.ids}}
+    details = {"ids": err.ids, "notStarted": isinstance(err, covey.NotStarted), "retryId": err.retry_id}
+    return {"error": {"type": err.type, "message": err.message, "platform": err.platform, **details}}
 
 
 def inside(step, context=None):
