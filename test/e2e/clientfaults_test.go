@@ -267,12 +267,15 @@ func testTrust(t *testing.T, c clientCluster) {
 
 func testLogin(t *testing.T, c clientCluster) {
 	config := "XDG_CONFIG_HOME=" + t.TempDir()
-	_, err := run("env", config, coveyBin, "login", "https://"+c.nodes[0].api, "--token-file", folder(t, "token", c.token)+"/token")
+	_, err := run("env", config, coveyBin, "login", "https://"+c.nodes[0].api, "--context", "lab", "--token-file", folder(t, "token", c.token)+"/token")
 	check(t, err)
 	for _, name := range []string{"python", "typescript"} {
-		sdkUser{t, c.start(t, name, config)}.want(op("invoke", "task", fields{"n": 1}), fields{"n": 1})
+		sdkUser{t, c.start(t, name, config, "COVEY_CONTEXT=lab")}.want(op("invoke", "task", fields{"n": 1}), fields{"n": 1})
+		if err := (sdkUser{t, c.start(t, name, config)}).fails(op("submit", "task", 1), "NotConfigured"); !strings.Contains(err.Message, "COVEY_CONTEXT") {
+			t.Errorf("%s, with a login that nothing names: %+v", name, err)
+		}
 		// The login's token must not go to an address that it does not have.
-		sdkUser{t, c.start(t, name, config, "COVEY_ADDR="+c.nodes[0].api)}.fails(op("invoke", "task", 1), "NotConfigured")
+		sdkUser{t, c.start(t, name, config, "COVEY_CONTEXT=lab", "COVEY_ADDR="+c.nodes[0].api)}.fails(op("invoke", "task", 1), "NotConfigured")
 		sdkUser{t, c.start(t, name)}.fails(op("invoke", "task", 1), "NotConfigured")
 	}
 }

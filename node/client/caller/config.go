@@ -14,8 +14,8 @@ import (
 	"github.com/covey-dev/covey/node/client"
 )
 
-// Config says how to reach a cluster. What it leaves out comes from where the command finds it: from
-// COVEY_ADDR, COVEY_TOKEN or COVEY_TOKEN_FILE, COVEY_CA and COVEY_APP, and without an address from `covey login`.
+// Config says how to reach a cluster. What it leaves out comes from COVEY_ADDR, COVEY_TOKEN or COVEY_TOKEN_FILE, COVEY_CA
+// and COVEY_APP. Without an address, it comes from the cluster of `covey login` that COVEY_CONTEXT names.
 type Config struct {
 	// Addresses are those of one or more nodes, as "host:port" or as URLs.
 	Addresses []string
@@ -83,13 +83,14 @@ func (c *Config) readEnvironment() (err error) {
 	return err
 }
 
-// readLogin returns a stored context, by default the current one.
+// readLogin returns a stored context. It ignores the current one, so that a unit test does not reach the cluster that its author deploys to.
 func readLogin(name string) (login, error) {
-	path := filepath.Join(cmp.Or(os.Getenv("XDG_CONFIG_HOME"), filepath.Join(cmp.Or(os.Getenv("HOME"), "/"), ".config")), "covey", "contexts.yaml")
-	var file struct {
-		Current  string
-		Contexts map[string]login
+	if name == "" {
+		return login{}, errors.New("there is no node to ask; set Addresses or COVEY_ADDR. " +
+			"The client uses a cluster of `covey login` only if Context or COVEY_CONTEXT names it; see `covey context list`")
 	}
+	path := filepath.Join(cmp.Or(os.Getenv("XDG_CONFIG_HOME"), filepath.Join(cmp.Or(os.Getenv("HOME"), "/"), ".config")), "covey", "contexts.yaml")
+	var file struct{ Contexts map[string]login }
 	text, err := readText(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return login{}, err
@@ -97,14 +98,11 @@ func readLogin(name string) (login, error) {
 	if err == nil && json.Unmarshal([]byte(text), &file) != nil {
 		return login{}, fmt.Errorf("%s is not in JSON's syntax; `covey context use NAME` rewrites it", path)
 	}
-	found := file.Contexts[cmp.Or(name, file.Current)]
-	switch {
-	case len(found.Addresses) > 0:
-		return found, nil
-	case name != "":
+	found := file.Contexts[name]
+	if len(found.Addresses) == 0 {
 		return found, fmt.Errorf("there is no context %q; see `covey context list`", name)
 	}
-	return found, errors.New("there is no node to ask; set Addresses or COVEY_ADDR, or run `covey login`")
+	return found, nil
 }
 
 // readText returns a file in UTF-8, without a byte order mark and the space around it.

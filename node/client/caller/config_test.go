@@ -29,11 +29,12 @@ func TestConfigIsCompletedAsTheCommandsIs(t *testing.T) {
 		"arguments":            {Config{Addresses: []string{"x:1"}, Token: "given"}, map[string]string{"COVEY_ADDR": "y:1", "COVEY_TOKEN": "set"}, "[x:1] given"},
 		"variables":            {Config{}, map[string]string{"COVEY_ADDR": "x:1, y:1", "COVEY_TOKEN": "set"}, "[x:1 y:1] set"},
 		"a token's file":       {Config{}, map[string]string{"COVEY_ADDR": "x:1", "COVEY_TOKEN_FILE": filepath.Join(dir, "token")}, "[x:1] filed"},
-		"the current login":    {Config{}, nil, "[a:1] of-a"},
+		"the current login":    {Config{}, nil, "only if Context or COVEY_CONTEXT names it"},
+		"a variable's login":   {Config{}, map[string]string{"COVEY_CONTEXT": "a"}, "[a:1] of-a"},
 		"a named login":        {Config{Context: "b"}, map[string]string{"COVEY_ADDR": "x:1", "COVEY_TOKEN": "set"}, "[b:1] of-b"},
 		"another node":         {Config{}, map[string]string{"COVEY_ADDR": "x:1"}, "[x:1]  <nil>"},
 		"an unknown login":     {Config{Context: "c"}, nil, `no context "c"`},
-		"a CA that is not one": {Config{CA: filepath.Join(dir, "token")}, nil, "no certificate"},
+		"a CA that is not one": {Config{Context: "a", CA: filepath.Join(dir, "token")}, nil, "no certificate"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Setenv("XDG_CONFIG_HOME", dir)

@@ -350,7 +350,7 @@ export interface TypedFunction<In, Out> {
 export function newFunction<In = Payload, Out = any>(name: string): TypedFunction<In, Out>;
 
 export interface ClientOptions {
-	/** One or more nodes, as "host:port" or URLs. The default is COVEY_ADDR, and else the login's. */
+	/** One or more nodes, as "host:port" or URLs. The default is COVEY_ADDR, and else those of the login that COVEY_CONTEXT names. */
 	address?: string | string[];
 	/** The default is COVEY_TOKEN, and else the login's. */
 	token?: string;

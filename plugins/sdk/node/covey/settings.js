@@ -1,4 +1,4 @@
-// Finds a cluster's addresses and credentials, in the places where the command looks.
+// Finds a cluster's addresses and credentials, in the arguments, the environment, or a login that one of them names.
 'use strict';
 
 const fs = require('node:fs');
@@ -29,6 +29,10 @@ function find({ address, token, ca, context }) {
 		ca ||= env.COVEY_CA;
 		token ||= env.COVEY_TOKEN_FILE ? read(env.COVEY_TOKEN_FILE) : env.COVEY_TOKEN;
 		if (!address) {
+			if (!env.COVEY_CONTEXT) { // A unit test must not reach the cluster that its author deploys to.
+				throw new Error('there is no node to ask; set COVEY_ADDR and COVEY_TOKEN, or use fakeCluster in a test. ' +
+					'The SDK uses a cluster of `covey login` only if COVEY_CONTEXT names it; see `covey context list`');
+			}
 			stored = login(env.COVEY_CONTEXT);
 		}
 	}
@@ -46,8 +50,8 @@ function find({ address, token, ca, context }) {
 }
 
 /**
- * Returns a context that `covey login` has stored, by default the current one.
- * @type {(name?: string) => Partial<Settings>}
+ * Returns a context that `covey login` has stored.
+ * @type {(name: string) => Partial<Settings>}
  */
 function login(name) {
 	const file = path.join(process.env.XDG_CONFIG_HOME || path.join(os.homedir(), '.config'), 'covey', 'contexts.yaml');
@@ -58,12 +62,11 @@ function login(name) {
 	} catch {
 		throw new Error(`${file} is not in JSON's syntax; \`covey context use NAME\` rewrites it`);
 	}
-	const found = all.contexts?.[name || all.current];
+	const found = all.contexts?.[name];
 	if (found?.addresses) {
 		return found;
 	}
-	throw new Error(name ? `there is no context "${name}"; see \`covey context list\`` :
-		'there is no node to ask; set COVEY_ADDR and COVEY_TOKEN, run `covey login`, or use fakeCluster in a test');
+	throw new Error(`there is no context "${name}"; see \`covey context list\``);
 }
 
 /** @type {(file: string) => string} */

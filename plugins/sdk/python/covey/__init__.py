@@ -9,7 +9,7 @@ A function is a callable that gets an event and the call's context::
             raise covey.Error("MissingName", "the input has no name")
         return {"greeting": f"Hello, {event['name']}!"}
 
-Another function, or any program with COVEY_ADDR and COVEY_TOKEN or a login, calls it like this::
+Another function, or any program with COVEY_ADDR and COVEY_TOKEN, calls it like this::
 
     call = covey.submit("greet", {"name": "quail"})
     print(covey.wait(call).json())

@@ -37,7 +37,7 @@ class Client(Operations):
     """A cluster and an app. It has the module's functions as methods, for a program that needs settings of its own.
 
     address is one or more nodes, as "host:port" or URLs. ca is the path of a PEM file. context names a login.
-    What is left out comes from COVEY_ADDR, COVEY_TOKEN, COVEY_CA, COVEY_APP and COVEY_CONTEXT, and else from `covey login`.
+    What is left out comes from COVEY_ADDR, COVEY_TOKEN, COVEY_CA, COVEY_APP and COVEY_CONTEXT.
     A client connects when it is used, needs no closing, and is safe to share among threads, event loops and forks.
     """
 

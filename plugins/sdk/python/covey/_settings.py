@@ -1,4 +1,4 @@
-"""Finds a cluster's addresses and credentials, in the places where the command looks."""
+"""Finds a cluster's addresses and credentials, in the arguments, the environment, or a login that one of them names."""
 
 from __future__ import annotations
 
@@ -41,8 +41,13 @@ def find(address: str | Sequence[str] | None, token: str | None, ca: str | os.Pa
         ca = ca or os.environ.get("COVEY_CA")
         if not token:
             token = _read(os.environ["COVEY_TOKEN_FILE"]) if os.environ.get("COVEY_TOKEN_FILE") else os.environ.get("COVEY_TOKEN")
+        if not address and not os.environ.get("COVEY_CONTEXT"):  # A unit test must not reach the cluster that its author deploys to.
+            raise NotConfigured(
+                "there is no node to ask; set COVEY_ADDR and COVEY_TOKEN, or use covey.testing in a test. "
+                "The SDK uses a cluster of `covey login` only if COVEY_CONTEXT names it; see `covey context list`"
+            )
         if not address:
-            stored = _login(os.environ.get("COVEY_CONTEXT"))
+            stored = _login(os.environ["COVEY_CONTEXT"])
     if isinstance(address, str):
         address = address.split(",")
     token = (token or stored.get("token") or "").strip()
@@ -56,19 +61,17 @@ def find(address: str | Sequence[str] | None, token: str | None, ca: str | os.Pa
     )
 
 
-def _login(name: str | None) -> dict[str, Any]:
-    """Return a context that `covey login` has stored, by default the current one."""
+def _login(name: str) -> dict[str, Any]:
+    """Return a context that `covey login` has stored."""
     path = os.path.join(os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config"), "covey", "contexts.yaml")
     try:
         file = json.loads(_read(path)) if os.path.exists(path) else {}
     except ValueError:
         raise NotConfigured(f"{path} is not in JSON's syntax; `covey context use NAME` rewrites it") from None
-    found = (file.get("contexts") or {}).get(name or file.get("current"))
-    if found is not None:
-        return found
-    if name:
+    found = (file.get("contexts") or {}).get(name)
+    if found is None:
         raise NotConfigured(f"there is no context {name!r}; see `covey context list`")
-    raise NotConfigured("there is no node to ask; set COVEY_ADDR and COVEY_TOKEN, run `covey login`, or use covey.testing in a test")
+    return found
 
 
 def _read(path: str | os.PathLike[str]) -> str:
