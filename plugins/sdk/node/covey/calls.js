@@ -1,7 +1,7 @@
 // What becomes of submitted calls: their status, their results, their groups. index.d.ts documents it.
 'use strict';
 
-const { setTimeout: sleep } = require('node:timers/promises');
+const { setTimeout: sleep } = process.getBuiltinModule?.('node:timers/promises') ?? require('node:timers/promises');
 const { CoveyError } = require('./errors.js');
 const { decodeReply, parseText, within } = require('./invoke.js');
 const { callOptions, maxBody, maxBytes, maxCalls, packedType } = require('./options_gen.js');

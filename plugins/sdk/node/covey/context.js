@@ -37,7 +37,7 @@ class Context {
 	// A large payload is in a file, and is loaded only if the handler asks for all of it.
 	get payload() {
 		if (this.#payload === undefined && this.#inputFile) {
-			this.#payload = require('node:fs').readFileSync(this.#inputFile);
+			this.#payload = (process.getBuiltinModule?.('node:fs') ?? require('node:fs')).readFileSync(this.#inputFile);
 		}
 		return this.#payload;
 	}
@@ -49,10 +49,10 @@ class Context {
 
 	input({ start = 0, end = Infinity } = {}) {
 		if (this.#inputFile) {
-			return require('node:fs').createReadStream(this.#inputFile, { start, end, highWaterMark: 256 << 10 });
+			return (process.getBuiltinModule?.('node:fs') ?? require('node:fs')).createReadStream(this.#inputFile, { start, end, highWaterMark: 256 << 10 });
 		}
 		const range = Buffer.from(this.#payload ?? '').subarray(start, end + 1);
-		return require('node:stream').Readable.from(range.length > 0 ? [range] : [], { objectMode: false });
+		return (process.getBuiltinModule?.('node:stream') ?? require('node:stream')).Readable.from(range.length > 0 ? [range] : [], { objectMode: false });
 	}
 
 	// The SDK for durable execution reads Lambda's name.

@@ -1,11 +1,11 @@
 // One node's address: its connections, which certificates to trust there, and single HTTP exchanges.
 'use strict';
 
-const { X509Certificate } = require('node:crypto');
-const http = require('node:http');
-const https = require('node:https');
-const { isIP } = require('node:net');
-const tls = require('node:tls');
+const { X509Certificate } = process.getBuiltinModule?.('node:crypto') ?? require('node:crypto');
+const http = process.getBuiltinModule?.('node:http') ?? require('node:http');
+const https = process.getBuiltinModule?.('node:https') ?? require('node:https');
+const { isIP } = process.getBuiltinModule?.('node:net') ?? require('node:net');
+const tls = process.getBuiltinModule?.('node:tls') ?? require('node:tls');
 
 /**
  * @typedef {object} Exchange One attempt at a request.
@@ -39,9 +39,9 @@ class Endpoint {
 	#library;
 	#address;
 	#caHash;
-	/** @type {Record<string, http.Agent>} */
+	/** @type {Record<string, import('node:http').Agent>} */
 	#agents = {};
-	/** @type {tls.ConnectionOptions} */
+	/** @type {import('node:tls').ConnectionOptions} */
 	#trust = {};
 	/**
 	 * When each connection last began a request.
@@ -126,7 +126,7 @@ class Endpoint {
 				request.destroy();
 			});
 			request.on('error', (err) => {
-				const rejected = /** @type {tls.TLSSocket | null} */ (request.socket)?.authorizationError;
+				const rejected = /** @type {import('node:tls').TLSSocket | null} */ (request.socket)?.authorizationError;
 				reject(rejected ? new Untrusted(err.message) : err);
 			});
 			request.on('response', (response) => {
@@ -158,7 +158,7 @@ class Endpoint {
 	/**
 	 * Closes the connections that the node may have closed. The agent's own timer stands still during synchronous work;
 	 * see https://github.com/nodejs/node/issues/54293.
-	 * @param {http.Agent} agent
+	 * @param {import('node:http').Agent} agent
 	 */
 	#closeStale(agent) {
 		const oldest = performance.now() - idleMs;
@@ -192,7 +192,7 @@ class Endpoint {
 
 /**
  * Returns the options that trust the CAs in some PEM, by the same rules as the command.
- * @type {(ca: string) => tls.ConnectionOptions}
+ * @type {(ca: string) => import('node:tls').ConnectionOptions}
  */
 function trusting(ca) {
 	const roots = ca.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
@@ -200,7 +200,7 @@ function trusting(ca) {
 		return { ca };
 	}
 	// A cluster's CA certifies only its nodes, and any of them may serve a request. So the name does not matter.
-	const checkServerIdentity = (/** @type {string} */ _, /** @type {tls.PeerCertificate} */ leaf) =>
+	const checkServerIdentity = (/** @type {string} */ _, /** @type {import('node:tls').PeerCertificate} */ leaf) =>
 		leaf.subjectaltname?.includes('URI:') ? new Error("the certificate is for a node's peer port, not for its API") : undefined;
 	return { ca, checkServerIdentity };
 }

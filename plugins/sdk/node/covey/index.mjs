@@ -1,7 +1,5 @@
 // Re-exports the CommonJS module, so that require and import share one copy of the SDK.
-import { createRequire } from 'node:module';
-
-const covey = createRequire(import.meta.url)('./index.js');
+import covey from './index.js';
 
 export const {
 	Client, Context, CoveyError, bucket, bus, cancel, current, fakeCluster, group, invoke, log, newFunction, progress, queue, select,

@@ -1,7 +1,7 @@
 // Logs each message as a line of hclog JSON, tagged with the request id.
 'use strict';
 
-const { inspect } = require('node:util');
+const { inspect } = process.getBuiltinModule?.('node:util') ?? require('node:util');
 const shared = require('./shared.js');
 
 // maxLine is below the length at which the node splits lines.

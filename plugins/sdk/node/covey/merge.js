@@ -2,7 +2,7 @@
 'use strict';
 
 // A test's fake timers replace only the global ones.
-const { clearTimeout, setImmediate, setTimeout } = require('node:timers');
+const { clearTimeout, setImmediate, setTimeout } = process.getBuiltinModule?.('node:timers') ?? require('node:timers');
 const { CoveyError } = require('./errors.js');
 const { maxBody, maxBytes, maxCalls } = require('./options_gen.js');
 

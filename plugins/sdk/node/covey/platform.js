@@ -193,7 +193,7 @@ class Bucket extends Store {
 		if (!item) {
 			throw new CoveyError('NotFound', `there is no object ${this.#target}${key}`, { platform: true });
 		}
-		return require('node:stream').Readable.from(chunks, { objectMode: false });
+		return (process.getBuiltinModule?.('node:stream') ?? require('node:stream')).Readable.from(chunks, { objectMode: false });
 	}
 
 	async put(key, value, { revision, contentType, attributes = {} } = {}) {

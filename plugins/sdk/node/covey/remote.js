@@ -1,7 +1,7 @@
 // Serves the SDK's operations outside a function, by turning each into a request to the HTTP API.
 'use strict';
 
-const { setTimeout: sleep } = require('node:timers/promises');
+const { setTimeout: sleep } = process.getBuiltinModule?.('node:timers/promises') ?? require('node:timers/promises');
 const { checkAttributes, pack, platformError, receiptsOf, statusError, submission } = require('./calls.js');
 const { CoveyError } = require('./errors.js');
 const { Merger } = require('./merge.js');

@@ -1,9 +1,9 @@
 // Finds a cluster's addresses and credentials, in the arguments, the environment, or a login that one of them names.
 'use strict';
 
-const fs = require('node:fs');
-const os = require('node:os');
-const path = require('node:path');
+const fs = process.getBuiltinModule?.('node:fs') ?? require('node:fs');
+const os = process.getBuiltinModule?.('node:os') ?? require('node:os');
+const path = process.getBuiltinModule?.('node:path') ?? require('node:path');
 
 /**
  * @typedef {{ address?: string | string[], token?: string, app?: string, ca?: string, context?: string }} Given

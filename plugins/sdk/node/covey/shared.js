@@ -3,7 +3,8 @@
 // changes.
 'use strict';
 
-const { AsyncLocalStorage } = require('node:async_hooks');
+// A bundle in the ES module format has no require, so the SDK asks process for Node's own modules where it can.
+const { AsyncLocalStorage } = process.getBuiltinModule?.('node:async_hooks') ?? require('node:async_hooks');
 
 const key = Symbol.for('covey.sdk.1');
 

@@ -2,8 +2,8 @@
 // The rules are those of Go's client, in node/client/send.go.
 'use strict';
 
-const { randomFillSync } = require('node:crypto');
-const { setTimeout: sleep } = require('node:timers/promises');
+const { randomFillSync } = process.getBuiltinModule?.('node:crypto') ?? require('node:crypto');
+const { setTimeout: sleep } = process.getBuiltinModule?.('node:timers/promises') ?? require('node:timers/promises');
 const { functionError, platformError } = require('./calls.js');
 const { Endpoint, Untrusted, confirmAbove } = require('./endpoint.js');
 const { CoveyError } = require('./errors.js');
