@@ -66,6 +66,12 @@ func TestIntegrationClientsConform(t *testing.T) {
 	t.Run("lost answers", func(t *testing.T) { testLostAnswers(t, c) })
 	t.Run("merging", func(t *testing.T) { testMerging(t, c) })
 	t.Run("patience", func(t *testing.T) { testPatience(t, c) })
+	t.Run("forked child", func(t *testing.T) {
+		u := sdkUser{t, c.start(t, "python", c.at()...)}
+		if err := u.fails(op("invoke", "task", fields{"fork": true}), "Forked"); !strings.Contains(err.Message, "covey.Client") {
+			t.Errorf("got %+v, want the remedy", err)
+		}
+	})
 	t.Run("login", func(t *testing.T) { testLogin(t, c) })
 	t.Run("scopes", func(t *testing.T) { testScopes(t, c) })
 	t.Run("gunicorn", func(t *testing.T) { testGunicorn(t, c) })

@@ -7,6 +7,7 @@ import asyncio
 import concurrent.futures
 import contextlib
 import json
+import multiprocessing
 import sys
 import time
 
@@ -24,6 +25,9 @@ def task(event, context):
         context.set_status(event["status"])
     for n in range(event.get("headers", 0) if isinstance(event, dict) else 0):
         context.set_attribute(f"x-detail-{n}", "x" * (60_000 // event["headers"]))
+    if "fork" in event:
+        with multiprocessing.get_context("fork").Pool(1) as pool:
+            return pool.apply(submit_task)
     if "sleep" in event:
         time.sleep(event["sleep"])
     if "steps" in event:
@@ -33,6 +37,10 @@ def task(event, context):
     if "attribute" in event:
         return context.attributes.get(event["attribute"])
     return event
+
+
+def submit_task():
+    return covey.submit("task", {})
 
 
 def method_of(step, rename=lambda name: name):

@@ -1,5 +1,6 @@
 """Host calls: requests from a function to its node."""
 
+import os
 import time
 from _thread import allocate_lock, get_ident
 
@@ -81,6 +82,7 @@ class Node:
     def __init__(self, instance):
         self._instance = instance
         self._moving = allocate_lock()
+        self._pid = os.getpid()
 
     def move(self, connect):
         """Make later calls through the Instance that connect returns, and return it.
@@ -91,7 +93,14 @@ class Node:
             while self._instance.watched():
                 time.sleep(0.001)
             self._instance = connect()
+            self._pid = os.getpid()
             return self._instance
+
+    def _refuse_fork(self) -> None:
+        """A child that the handler has forked shares the connection, so its parent would read its replies."""
+        if os.getpid() != self._pid:
+            remedy = "return the values to the handler and call Covey there, use threads, or give the child a covey.Client with an address and a token"
+            raise Error("Forked", f"a child process that the handler has forked cannot use its connection to the node; {remedy}", final=True, platform=True)
 
     def _watch(self):
         """Return the instance, which reads replies until its watch(False)."""
@@ -101,6 +110,7 @@ class Node:
 
     def call(self, op, target, body, content_type, context, options=(), reads=False):
         """Make a host call and block until it completes. For reads, see Instance.read_reply."""
+        self._refuse_fork()
         done = allocate_lock()
         done.acquire()
         interrupter = self._instance.interrupter
@@ -130,6 +140,7 @@ class Node:
         """Make a host call and await its reply."""
         import asyncio
 
+        self._refuse_fork()
         loop = asyncio.get_running_loop()
         done = loop.create_future()
 

@@ -52,6 +52,7 @@ def serve(instance, began):
         supervisor.serve(capacity(instance.setup.memory, 0, size))
         return
     parent.close()
+    covey._host._node = Node(instance)  # A Node serves only the process that has made it.
     before = private_memory()
     handler = instance.load()
     if loader.is_async(handler):
