@@ -14,10 +14,10 @@ require (
 	github.com/cespare/xxhash/v2 v2.3.0
 	github.com/coder/websocket v1.8.17
 	github.com/coreos/go-systemd/v22 v22.7.0
-	github.com/covey-dev/covey/node/client v0.1.0
-	github.com/covey-dev/covey/plugins/frame v0.1.0
-	github.com/covey-dev/covey/plugins/grpcplugin v0.1.0
-	github.com/covey-dev/covey/plugins/sdk/go v0.1.0
+	github.com/covey-dev/covey/node/client v0.4.0
+	github.com/covey-dev/covey/plugins/frame v0.4.0
+	github.com/covey-dev/covey/plugins/grpcplugin v0.4.0
+	github.com/covey-dev/covey/plugins/sdk/go v0.4.0
 	github.com/docker/cli v29.7.2+incompatible
 	github.com/emersion/go-sasl v0.0.0-20241020182733-b788ff22d5a6
 	github.com/emersion/go-smtp v0.24.0

@@ -68,7 +68,7 @@ __all__ = [
     "topic",
     "wait",
 ]
-__version__ = "0.1.0"
+__version__ = "0.4.0"
 
 
 def __getattr__(name):
