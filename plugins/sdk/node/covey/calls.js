@@ -2,9 +2,10 @@
 'use strict';
 
 const { setTimeout: sleep } = process.getBuiltinModule?.('node:timers/promises') ?? require('node:timers/promises');
-const { CoveyError } = require('./errors.js');
+const { CoveyError, functionError, platformError, statusError } = require('./errors.js');
 const { decodeReply, parseText, within } = require('./invoke.js');
-const { callOptions, maxBody, maxBytes, maxCalls, packedType } = require('./options_gen.js');
+const { maxBody, maxBytes, maxCalls, packedType } = require('./options_gen.js');
+const { checkAttributes, pack, receiptsOf, submission } = require('./packed.js');
 const { ask, contentOf, optionsOf, receiptOf } = require('./platform.js');
 
 /**
@@ -12,7 +13,7 @@ const { ask, contentOf, optionsOf, receiptOf } = require('./platform.js');
  * @typedef {Record<string, any>} Fields
  * @typedef {{ app?: string, timeout?: number, signal?: AbortSignal, raw?: boolean }} Options
  * @typedef {{ body: Uint8Array, contentType: string, options: [string, unknown][] }} Submission
- * @typedef {{ id: string, duplicate: boolean }} Receipt
+ * @typedef {import('./packed.js').Receipt} Receipt
  */
 
 // In milliseconds: how long a node holds the first request of a wait, and the later ones. Load balancers commonly allow a response 15 s.
@@ -23,9 +24,6 @@ const nothing = { body: Buffer.alloc(0), contentType: '' };
 
 /** @type {(value: unknown) => { body: Buffer, contentType: string }} */
 const asJSON = (value) => ({ body: Buffer.from(JSON.stringify(value)), contentType: 'application/json' });
-
-/** @type {(type: string, message: string) => CoveyError} */
-const platformError = (type, message) => new CoveyError(type, message, { platform: true });
 
 /** @type {(via: Via, op: string, target: string, content: typeof nothing, options?: unknown[][], signal?: AbortSignal) => Promise<Fields>} */
 const askJSON = async (via, op, target, content, options, signal) => parseText((await ask(via, op, target, content, options, signal)).body.toString());
@@ -67,31 +65,6 @@ async function submitAll(via, name, payloads, { each, attributes = {}, type, rec
 }
 
 /**
- * Returns the receipts in the answer to a request with many calls. That of a refused call has an empty id.
- * @type {(answer: Fields) => Receipt[]}
- */
-function receiptsOf({ ids, duplicates = [] }) {
-	const receipts = /** @type {string[]} */ (ids).map((id) => ({ id, duplicate: false }));
-	for (const { original } of duplicates) { // The original may be an earlier call of this request.
-		const at = ids.findLastIndex((/** @type {string} */ id, /** @type {number} */ i) => id === original && !receipts[i].duplicate);
-		receipts[at].duplicate = true;
-	}
-	return receipts;
-}
-
-/**
- * Refuses the attributes of a call that the API, which treats them as headers, would change or refuse.
- * @param {Record<string, string>} attributes
- */
-function checkAttributes(attributes) {
-	for (const [name, value] of Object.entries(attributes)) {
-		if (!/^[a-z0-9_.-]+$/.test(name) || /\p{Cc}/u.test(value)) {
-			throw platformError('InvalidRequest', `the attribute "${name}" needs a name in lower case, and a value without control characters`);
-		}
-	}
-}
-
-/**
  * Splits calls into requests, in order. A large call is alone in its list.
  * @param {Submission[]} calls
  * @returns {Generator<Submission[]>}
@@ -114,28 +87,6 @@ function* batches(calls) {
 		yield batch;
 	}
 }
-
-/**
- * Describes a call for the first line of a packed request, given the options of its own request.
- * @type {(body: Uint8Array, contentType: string, options: Fields) => Fields}
- */
-function submission(body, contentType, options) {
-	/** @type {Fields} */
-	const fields = { id: undefined, size: body.length, content_type: contentType };
-	for (const name in options) {
-		const option = callOptions.get(name);
-		if (option) {
-			fields[option.field] = option.type(options[name]);
-		}
-	}
-	return fields;
-}
-
-/**
- * Returns a request with many calls: a line of JSON, and then their payloads.
- * @type {(head: Fields, payloads: Uint8Array[]) => Buffer}
- */
-const pack = (head, payloads) => Buffer.concat([Buffer.from(`${JSON.stringify(head)}\n`), ...payloads]);
 
 /** @type {(via: Via, id: string, options?: Options) => Promise<Fields>} */
 async function status(via, id, { app } = {}) {
@@ -343,23 +294,4 @@ function newFunction(client, name) {
 	};
 }
 
-/**
- * Converts a function's error from the API's JSON.
- * @type {(error: Fields, flags: { final?: boolean, unhandled?: boolean }) => CoveyError}
- */
-function functionError(error, flags) {
-	return new CoveyError(error.errorType, error.errorMessage, { ...flags, remoteStack: error.stackTrace?.join('\n') });
-}
-
-/**
- * Keeps a caller from taking the body of an error status for a result.
- * @type {(code: number, body: Buffer) => CoveyError}
- */
-function statusError(code, body) {
-	return new CoveyError(`HTTP${code}`, body.subarray(0, 8 << 10).toString());
-}
-
-module.exports = {
-	Group, Selection, cancel, checkAttributes, functionError, newFunction, pack, platformError, receiptsOf, status, statusError, submission,
-	submitAll, wait,
-};
+module.exports = { Group, Selection, cancel, newFunction, status, submitAll, wait };

@@ -29,4 +29,23 @@ class CoveyError extends Error {
 	}
 }
 
-module.exports = { CoveyError };
+/** @type {(type: string, message: string) => CoveyError} */
+const platformError = (type, message) => new CoveyError(type, message, { platform: true });
+
+/**
+ * Converts a function's error from the API's JSON.
+ * @type {(error: Record<string, any>, flags: { final?: boolean, unhandled?: boolean }) => CoveyError}
+ */
+function functionError(error, flags) {
+	return new CoveyError(error.errorType, error.errorMessage, { ...flags, remoteStack: error.stackTrace?.join('\n') });
+}
+
+/**
+ * Keeps a caller from taking the body of an error status for a result.
+ * @type {(code: number, body: Buffer) => CoveyError}
+ */
+function statusError(code, body) {
+	return new CoveyError(`HTTP${code}`, body.subarray(0, 8 << 10).toString());
+}
+
+module.exports = { CoveyError, functionError, platformError, statusError };

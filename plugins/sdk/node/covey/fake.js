@@ -1,11 +1,11 @@
 // fakeCluster, which index.d.ts documents.
 'use strict';
 
-const { checkAttributes, platformError } = require('./calls.js');
 const { Context } = require('./context.js');
-const { CoveyError } = require('./errors.js');
+const { CoveyError, platformError } = require('./errors.js');
 const { decode, encode } = require('./invoke.js');
 const { callOptions, maxDelayMillis, maxGroup, maxKey, maxVersionDelayMillis, priorities, states } = require('./options_gen.js');
+const { checkAttributes } = require('./packed.js');
 const { cut, withJSON, withReceipt } = require('./remote.js');
 const shared = require('./shared.js');
 

@@ -3,8 +3,41 @@
 
 const { Context, current, testContext, withContext } = require('./context.js');
 const { CoveyError } = require('./errors.js');
+const calling = require('./invoke.js');
 const { log } = require('./log.js');
-const { Client, operationsOn, progress } = require('./platform.js');
+const platform = require('./platform.js');
+
+const { Bucket, Source, Store, progress } = platform;
+
+// operationsOn returns the functions of the module, or the methods of a Client with that cluster. They need no `this`.
+function operationsOn(remote) {
+	const calls = () => require('./calls.js');
+	const own = {
+		invoke: (name, payload, options) => calling.invoke(name, payload, options, remote),
+		submit: (name, payload, options) => platform.submit(remote, String(name), payload, options),
+		submitAll: (name, payloads, options) => calls().submitAll(remote, String(name), payloads, options),
+		status: (id, options) => calls().status(remote, String(id), options),
+		wait: (id, options) => calls().wait(remote, String(id), options),
+		cancel: (id, options) => calls().cancel(remote, String(id), options),
+		group: (name, options) => new (calls().Group)(remote, name, options),
+		select: (conditions, options) => new (calls().Selection)(remote, conditions, options),
+		newFunction: (name) => calls().newFunction(own, String(name)),
+		bucket: (name) => new Bucket(remote, name),
+		bus: (name) => new Source(remote, 'bus', name),
+		queue: (name) => new Source(remote, 'queue', name),
+		stream: (name) => new Source(remote, 'stream', name),
+		table: (name) => new Store(remote, 'table', name),
+		topic: (name) => new Source(remote, 'topic', name),
+	};
+	return own;
+}
+
+class Client {
+	constructor(options = {}) {
+		const { Remote } = require('./remote.js');
+		Object.assign(this, operationsOn(new Remote(options)));
+	}
+}
 
 const {
 	bucket, bus, cancel, group, invoke, newFunction, queue, select, status, stream, submit, submitAll, table, topic, wait,

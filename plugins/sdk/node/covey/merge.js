@@ -7,7 +7,7 @@ const { CoveyError } = require('./errors.js');
 const { maxBody, maxBytes, maxCalls } = require('./options_gen.js');
 
 /**
- * @typedef {import('./calls.js').Receipt} Receipt
+ * @typedef {import('./packed.js').Receipt} Receipt
  * @typedef {{
  *   app: string, target: string, body: Buffer, options: Record<string, string>,
  *   deadline: number, progress: number, submit(all: any[]): Promise<(Receipt | Error)[]>,

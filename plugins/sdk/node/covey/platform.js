@@ -1,9 +1,9 @@
-// Client, with its queues, topics, buses, streams, tables and buckets. calls.js has what fewer functions need.
+// Submissions, queues, topics, buses, streams, tables and buckets. calls.js has what fewer functions need.
 'use strict';
 
 const shared = require('./shared.js');
 const { CoveyError } = require('./errors.js');
-const { backend, encode, invoke, parseText, within } = require('./invoke.js');
+const { backend, encode, parseText, within } = require('./invoke.js');
 const { strictJSON } = require('./json.js');
 
 const emptyBody = { body: Buffer.alloc(0), contentType: '' };
@@ -243,38 +243,8 @@ async function* parts(chunks) {
 	yield part.subarray(0, filled);
 }
 
-// operationsOn returns the functions of the module, or the methods of a Client with that cluster. They need no `this`.
-function operationsOn(remote) {
-	const calls = () => require('./calls.js');
-	const own = {
-		invoke: (name, payload, options) => invoke(name, payload, options, remote),
-		submit: (name, payload, options) => submit(remote, String(name), payload, options),
-		submitAll: (name, payloads, options) => calls().submitAll(remote, String(name), payloads, options),
-		status: (id, options) => calls().status(remote, String(id), options),
-		wait: (id, options) => calls().wait(remote, String(id), options),
-		cancel: (id, options) => calls().cancel(remote, String(id), options),
-		group: (name, options) => new (calls().Group)(remote, name, options),
-		select: (conditions, options) => new (calls().Selection)(remote, conditions, options),
-		newFunction: (name) => calls().newFunction(own, String(name)),
-		bucket: (name) => new Bucket(remote, name),
-		bus: (name) => new Source(remote, 'bus', name),
-		queue: (name) => new Source(remote, 'queue', name),
-		stream: (name) => new Source(remote, 'stream', name),
-		table: (name) => new Store(remote, 'table', name),
-		topic: (name) => new Source(remote, 'topic', name),
-	};
-	return own;
-}
-
-class Client {
-	constructor(options = {}) {
-		const { Remote } = require('./remote.js');
-		Object.assign(this, operationsOn(new Remote(options)));
-	}
-}
-
 async function progress(value) {
 	await ask(undefined, 'progress', '', { body: Buffer.from(strictJSON(value)), contentType: 'application/json' });
 }
 
-module.exports = { Client, ask, contentOf, operationsOn, optionsOf, progress, receiptOf };
+module.exports = { Bucket, Source, Store, ask, contentOf, optionsOf, progress, receiptOf, submit };

@@ -2,16 +2,16 @@
 'use strict';
 
 const { setTimeout: sleep } = process.getBuiltinModule?.('node:timers/promises') ?? require('node:timers/promises');
-const { checkAttributes, pack, platformError, receiptsOf, statusError, submission } = require('./calls.js');
-const { CoveyError } = require('./errors.js');
+const { CoveyError, platformError, statusError } = require('./errors.js');
 const { Merger } = require('./merge.js');
 const { callOptions, maxBody, packedType } = require('./options_gen.js');
+const { checkAttributes, pack, receiptsOf, submission } = require('./packed.js');
 const { find } = require('./settings.js');
 const { Transport, errorOf, newID, newIDs, quick, slow } = require('./transport.js');
 
 /**
  * @typedef {import('./transport.js').Request} Request
- * @typedef {import('./calls.js').Receipt} Receipt
+ * @typedef {import('./packed.js').Receipt} Receipt
  * @typedef {Record<string, any>} Fields
  * @typedef {{ transport: Transport, merger: Merger }} Cluster
  * @typedef {{ body: Buffer, contentType?: string, attributes?: [string, string][] }} Reply

@@ -4,9 +4,8 @@
 
 const { randomFillSync } = process.getBuiltinModule?.('node:crypto') ?? require('node:crypto');
 const { setTimeout: sleep } = process.getBuiltinModule?.('node:timers/promises') ?? require('node:timers/promises');
-const { functionError, platformError } = require('./calls.js');
 const { Endpoint, Untrusted, confirmAbove } = require('./endpoint.js');
-const { CoveyError } = require('./errors.js');
+const { CoveyError, functionError, platformError } = require('./errors.js');
 
 /**
  * @typedef {import('./endpoint.js').Exchange} Exchange

@@ -19,9 +19,9 @@ In a function, the package imports only the standard library. Tests need no clus
 
 from ._context import Context, as_file, current, raw
 from ._errors import Cancelled, Conflict, Error, Interrupted, NotFound, NotStarted, Timeout
-from ._host import Reply
+from ._host import CallID, Reply
 from ._log import LogHandler
-from ._platform import Bucket, CallID, Item, Source, Store, ainvoke, asubmit, bucket, bus, invoke, queue, stream, submit, table, topic
+from ._platform import Bucket, Item, Source, Store, ainvoke, asubmit, bucket, bus, invoke, queue, stream, submit, table, topic
 
 __all__ = [
     "Bucket",

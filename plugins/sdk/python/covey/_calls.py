@@ -8,10 +8,11 @@ import re
 import time
 from base64 import b64decode
 
-from ._errors import Cancelled, Error, NotFound, NotStarted, Timeout
-from ._host import Reply, encode
-from ._options_gen import MAX_BODY, MAX_BYTES, MAX_CALLS, OPTIONS, PACKED_TYPE
-from ._platform import CallID, Operations, _call_id, _call_options, _millis, _options, _sync_and_async
+from ._errors import Cancelled, Error, NotFound, NotStarted, Timeout, function_error, status_error
+from ._host import CallID, Reply, encode
+from ._options_gen import MAX_BODY, MAX_BYTES, MAX_CALLS, PACKED_TYPE
+from ._packed import call_ids, check_attributes, pack, submission
+from ._platform import Operations, _call_id, _call_options, _millis, _options, _sync_and_async
 
 TYPE_CHECKING = False  # Importing typing would slow a function's first call.
 if TYPE_CHECKING:
@@ -286,24 +287,6 @@ def _failure(call: Fields) -> Error:
     return Error(call.get("error_type") or "Failed", call.get("reason", ""), platform=True)
 
 
-def function_error(error: Fields, *, final: bool = False, unhandled: bool = False) -> Error:
-    """Convert a function's error from the API's JSON."""
-    stack = "\n".join(error.get("stackTrace") or ())
-    return Error(error.get("errorType", ""), error.get("errorMessage", ""), stack=stack, final=final, unhandled=unhandled)
-
-
-def status_error(status: int, body: bytes) -> Error:
-    """Keep a caller from taking the body of an error status for a result."""
-    return Error(f"HTTP{status}", body[: 8 << 10].decode(errors="replace"))
-
-
-def check_attributes(attributes: Mapping[str, str]) -> None:
-    """Refuse the attributes of a call that the API, which treats them as headers, would change or refuse."""
-    for name, value in attributes.items():
-        if not re.fullmatch(r"[a-z0-9_.-]+", name) or re.search(r"[\x00-\x1f\x7f]", value):
-            raise Error("InvalidRequest", f"the attribute {name!r} needs a name in lower case, and a value without control characters", platform=True)
-
-
 class _Submission:
     """One call of submit_all."""
 
@@ -317,32 +300,6 @@ class _Submission:
 
     def fields(self) -> Fields:
         return submission(self.body, self.content_type, dict(self._options))
-
-
-def submission(body: bytes, content_type: str, options: Mapping[str, str]) -> Fields:
-    """Describe a call for the first line of a packed request, given the options of its own request."""
-    fields: Fields = {"size": len(body), "content_type": content_type}
-    for name, value in options.items():
-        if name in OPTIONS:
-            field, _, kind = OPTIONS[name]
-            fields[field] = kind(value)
-    return fields
-
-
-def pack(head: Fields, payloads: Iterable[bytes]) -> bytes:
-    """Return a request with many calls: a line of JSON, and then their payloads."""
-    return b"".join([json.dumps(head, separators=(",", ":")).encode(), b"\n", *payloads])
-
-
-def call_ids(answer: Fields) -> list[CallID | None]:
-    """Return the ids in the answer to a request with many calls, with None for a refused call."""
-    ids = [CallID(id_) if id_ else None for id_ in answer["ids"]]
-    originals = [call["original"] for call in answer.get("duplicates", ())]
-    for id_ in reversed(ids):  # The original of a duplicate may be an earlier call of this request.
-        if id_ and id_ in originals:
-            originals.remove(id_)
-            id_.duplicate = True
-    return ids
 
 
 def _batches(calls: list[_Submission]) -> Iterator[list[_Submission]]:

@@ -81,3 +81,14 @@ class Timeout(Error):
 
 class Interrupted(KeyboardInterrupt):
     """Raised in a plain handler whose call has timed out or was cancelled. Like Ctrl-C, it passes `except Exception`."""
+
+
+def function_error(error: dict, *, final: bool = False, unhandled: bool = False) -> Error:
+    """Convert a function's error from the API's JSON."""
+    stack = "\n".join(error.get("stackTrace") or ())
+    return Error(error.get("errorType", ""), error.get("errorMessage", ""), stack=stack, final=final, unhandled=unhandled)
+
+
+def status_error(status: int, body: bytes) -> Error:
+    """Keep a caller from taking the body of an error status for a result."""
+    return Error(f"HTTP{status}", body[: 8 << 10].decode(errors="replace"))

@@ -17,11 +17,12 @@ from datetime import datetime, timezone
 from typing import Any
 
 from . import _host
-from ._calls import check_attributes
 from ._context import Context, _current
 from ._errors import Error, NotFound
 from ._host import Reply, encode, receipt
 from ._options_gen import MAX_DELAY_MILLIS, MAX_GROUP, MAX_KEY, MAX_VERSION_DELAY_MILLIS, OPTIONS, PRIORITIES, STATES
+from ._packed import check_attributes
+from ._stores import Platform
 
 Handler = Callable[[Any, Any], Any]
 
@@ -82,8 +83,6 @@ class Cluster:
     """
 
     def __init__(self, functions: Mapping[str, Handler | None] | Iterable[str] = (), sources: Iterable[str] = ()) -> None:
-        from .testing import Platform
-
         self.calls: list[Call] = []
         """The submitted calls, in order."""
         self.invoked: list[Call] = []

@@ -9,9 +9,19 @@ from base64 import b64decode
 from . import _host
 from ._context import current
 from ._errors import Conflict, Error, NotFound, Timeout
-from ._host import Reply, encode
+from ._host import CallID, Reply, encode
 
 _PART_SIZE = 5 << 20  # How much of a large object one host call transfers.
+
+
+def _backend(remote):
+    """Return what serves the operations of a Client with that cluster, or of the module if it is None."""
+    found = _host._fake or remote or _host._node
+    if found is None:
+        from ._remote import from_environment
+
+        return from_environment()
+    return found
 
 
 def _sync_and_async(steps):
@@ -35,7 +45,7 @@ def _sync_and_async(steps):
                 if type(step) is float:
                     result = time.sleep(step)
                 else:
-                    result = _host.backend(self._remote).call(*step[:4], current(), step[4])
+                    result = _backend(self._remote).call(*step[:4], current(), step[4])
             except Exception as err:
                 resume, result = running.throw, err
 
@@ -55,7 +65,7 @@ def _sync_and_async(steps):
 
                     result = await asyncio.sleep(step)
                 else:
-                    result = await _host.backend(self._remote).acall(*step[:4], current(), step[4])
+                    result = await _backend(self._remote).acall(*step[:4], current(), step[4])
             except Exception as err:
                 resume, result = running.throw, err
 
@@ -97,14 +107,6 @@ def _call_options(
     if group is not None:
         pairs.append(("covey-no-group", "true") if group == "" else ("covey-group", str(group)))
     return pairs
-
-
-class CallID(str):
-    """The id of a submitted call. It is a str, which also says whether the submission was a duplicate."""
-
-    __module__ = "covey"  # A pickle names the class.
-    duplicate = False
-    """True if an earlier call had the same dedup. This submission does not run, and the id is that of the earlier call."""
 
 
 def _call_id(reply: Reply) -> CallID:

@@ -15,11 +15,11 @@ from typing import Any
 from urllib.parse import parse_qsl, quote, urlencode
 
 from . import _merge, _settings
-from ._calls import call_ids, check_attributes, pack, status_error, submission
-from ._errors import Conflict, Error, NotStarted, Timeout
+from ._errors import Conflict, Error, NotStarted, Timeout, status_error
 from ._host import Reply, receipt
 from ._http import IO, LARGE, Blocking, Response, run
 from ._options_gen import MAX_BODY, OPTIONS, PACKED_TYPE
+from ._packed import call_ids, check_attributes, pack, submission
 from ._transport import QUICK, SLOW, Request, Transport, error_of, new_id, new_ids
 
 Options = Sequence[tuple[str, str]]

@@ -18,8 +18,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from . import _trust
-from ._calls import function_error
-from ._errors import Conflict, Error, NotFound, NotStarted, Timeout
+from ._errors import Conflict, Error, NotFound, NotStarted, Timeout, function_error
 from ._http import IO, LARGE, SILENCE, Broken, Exchange, Response, Untrusted
 from ._settings import NotConfigured, Settings
 
