@@ -59,8 +59,8 @@ class Line {
 	 */
 	#latest;
 	#inFlight = 0;
-	/** When a request last succeeded. */
-	#stored = 0;
+	/** Whether the last request stored nothing. */
+	#isFailing = false;
 	#isScheduled = false;
 	/** @type {NodeJS.Timeout | undefined} */
 	#timer;
@@ -143,12 +143,12 @@ class Line {
 		if (cost < maxBytes) { // Nobody waits for an upload.
 			this.#latest = calls;
 		}
-		operation.progress = Math.max(operation.progress, this.#stored);
+		if (!this.#isFailing) { // Only the time behind failing requests counts against the default timeout.
+			operation.progress = performance.now();
+		}
 		const outcomes = await operation.submit(calls.map((call) => call.operation));
 		outcomes.forEach((outcome, i) => outcome instanceof Error ? calls[i].reject(outcome) : calls[i].resolve(outcome));
-		if (outcomes.some((outcome) => !(outcome instanceof Error))) {
-			this.#stored = performance.now();
-		}
+		this.#isFailing = outcomes.every((outcome) => outcome instanceof Error);
 		keys.forEach((key) => this.#held.delete(key));
 		this.#inFlight--;
 		if (this.#latest === calls) {

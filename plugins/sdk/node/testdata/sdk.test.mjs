@@ -185,19 +185,37 @@ test('a delay may be a time', async (t) => {
 	assert.deepEqual(cluster.calls.map((call) => Math.round(call.delay / 600_000)), [6, 6, 0]);
 });
 
-test('a connection that has aged during synchronous work is not reused', async (t) => {
-	const node = createServer((request, response) => response.setHeader('X-Covey-Request-Id', '1').setHeader('Content-Type', 'application/json').end(`${request.socket.remotePort}`));
+// startNode returns a client of a server that answers each request with the connection's port as its id.
+async function startNode(t) {
+	const node = createServer((request, response) => {
+		response.setHeader('X-Covey-Request-Id', '1').setHeader('Content-Type', 'application/json').end(`{"id": "${request.socket.remotePort}"}`);
+	});
 	node.keepAliveTimeout = 0;
 	await once(node.listen(0, '127.0.0.1'), 'listening');
 	t.after(() => node.close().closeAllConnections());
-	const client = new covey.Client({ address: `127.0.0.1:${node.address().port}`, token: 'token' });
+	return new covey.Client({ address: `127.0.0.1:${node.address().port}`, token: 'token' });
+}
+
+// block acts as 78 seconds of synchronous work, during which no timer runs.
+function block(t) {
+	const now = performance.now.bind(performance);
+	t.mock.method(performance, 'now', () => now() + 78_000);
+}
+
+test('a connection that has aged during synchronous work is not reused', async (t) => {
+	const client = await startNode(t);
 	const port = async () => {
 		await new Promise(setImmediate); // The last connection returns to its pool.
-		return client.invoke('task');
+		return (await client.invoke('task')).id;
 	};
 	const first = await port();
 	assert.equal(await port(), first);
-	const now = performance.now.bind(performance);
-	t.mock.method(performance, 'now', () => now() + 78_000);
+	block(t);
 	assert.notEqual(await port(), first);
+});
+
+test('synchronous work before a submission is sent does not use up its time', async (t) => {
+	const submitted = (await startNode(t)).submit('task');
+	block(t);
+	assert.match(await submitted, /^\d+$/);
 });

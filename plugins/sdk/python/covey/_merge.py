@@ -30,7 +30,7 @@ class Operation(Protocol):
     body: bytes
     options: dict[str, str]
     deadline: float
-    progress: float  # when it began, or when a request that it has waited for succeeded
+    progress: float  # when its default timeout began
 
     async def submit(self, operations: Sequence[Any], ids: list[str], is_repeat: bool) -> list[Reply | Error]: ...
 
@@ -87,7 +87,7 @@ class _Line:
     def __init__(self) -> None:
         self._lock = threading.Lock()  # guards the batches, and is never held during a wait
         self._batches: list[_Batch] = []
-        self._stored = 0.0  # when a request last succeeded
+        self._is_failing = False  # whether the last request stored nothing
 
     def join(self, call: _Call) -> _Batch:
         with self._lock:
@@ -110,10 +110,10 @@ class _Line:
         is_repeat = bool(batch.sent)
         while not is_repeat and (seconds := self._begin(batch)):
             await sender.signal.wait(seconds)
-        sender.operation.progress = max(sender.operation.progress, self._stored)
+        if not self._is_failing:  # Only the time behind failing requests counts against the default timeout.
+            sender.operation.progress = time.monotonic()
         outcomes = await sender.operation.submit([call.operation for call in batch.sent], batch.ids, is_repeat)
-        if any(isinstance(outcome, Reply) for outcome in outcomes):
-            self._stored = time.monotonic()
+        self._is_failing = all(isinstance(outcome, Error) for outcome in outcomes)
         batch.outcomes = dict(zip(batch.sent, outcomes))
 
     def _begin(self, batch: _Batch) -> float:
