@@ -198,6 +198,8 @@ type Spec struct {
 	Stdio stdio.Options
 	// StrictResults makes the Node.js runtime refuse a result that JSON would silently empty.
 	StrictResults bool
+	// ExactValues makes the Python and Node.js runtimes keep each value's type, or refuse the value.
+	ExactValues bool
 	// InheritsGroup tells each event's call its group, and passes that on to its host calls.
 	InheritsGroup bool
 	// Health and HealthHost describe a web server's health check.

@@ -308,6 +308,9 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, mounts 
 	if spec.StrictResults {
 		setup.Env = append(setup.Env, frame.Attribute{Name: "COVEY_STRICT_RESULTS", Value: "1"})
 	}
+	if spec.ExactValues {
+		setup.Env = append(setup.Env, frame.Attribute{Name: "COVEY_EXACT_VALUES", Value: "1"})
+	}
 	if spec.Extension > 0 { // the runtimes then let the node hold steps; see events/durable
 		setup.Env = append(setup.Env, frame.Attribute{Name: "COVEY_DURABLE", Value: "1"})
 	}

@@ -97,6 +97,7 @@ func WithDefaults(cfg *clusterpb.VersionConfig) *clusterpb.VersionConfig {
 	runtime := runtimeinfo.Of(c.Runtime)
 	c.Pipefail = runtime.Native && runtime.Stdio && strings.Contains(c.Command, "|")
 	c.StrictResults = runtime.StrictResults
+	c.ExactValues = runtime.ExactValues
 	if c.Preload {
 		c.MemoryBytes = orDefault(c.MemoryBytes, PreloadMemory)
 		c.Concurrency = orDefault(c.Concurrency, PreloadConcurrency)

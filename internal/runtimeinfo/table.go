@@ -25,8 +25,8 @@ const (
 // table is in display order, and never changes. It is not built by a function, because calls consult it.
 var table = []Traits{
 	{Name: Go, Code: Binary, Sharing: Shared, LargePayloads: true, Cancels: true},
-	{Name: Python, Host: "plugins/runtime/python.Host", Language: language.Python, Needs: "python3 (3.9 or newer)", Prepares: true, Preloads: true, LargePayloads: true, Cancels: true},
-	{Name: NodeJS, Host: "plugins/runtime/nodejs.Host", Language: language.NodeJS, Needs: "nodejs (18 or newer)", Prepares: true, Sharing: InstanceDecides, LargePayloads: true, Cancels: true, StrictResults: true},
+	{Name: Python, Host: "plugins/runtime/python.Host", Language: language.Python, Needs: "python3 (3.9 or newer)", Prepares: true, Preloads: true, LargePayloads: true, Cancels: true, ExactValues: true},
+	{Name: NodeJS, Host: "plugins/runtime/nodejs.Host", Language: language.NodeJS, Needs: "nodejs (18 or newer)", Prepares: true, Sharing: InstanceDecides, LargePayloads: true, Cancels: true, StrictResults: true, ExactValues: true},
 	{
 		Name: Lambda, Host: "plugins/runtime/lambda.Main", Native: true, Images: true, Prepares: true, LambdaAPI: true, Preloads: true, SlowStart: true,
 		AnyHandler: true, DefaultHandler: "lambda_function.lambda_handler", ReportLines: true,

@@ -78,6 +78,8 @@ type Traits struct {
 	Cancels bool
 	// StrictResults means that the runtime can refuse a result that its JSON would silently empty. New versions ask for that.
 	StrictResults bool
+	// ExactValues means that the runtime and its SDK can keep each value's type, or refuse the value. New versions ask for that.
+	ExactValues bool
 	// SlowStart means that typical programs, such as web frameworks and the JVM, were not
 	// written with cold starts in mind.
 	SlowStart bool

@@ -38,6 +38,8 @@ type Error struct {
 	RetryAfter time.Duration
 	// Address is the node that responded.
 	Address string
+	// NoBucket means that an object was not found because its bucket does not exist.
+	NoBucket bool
 }
 
 // Error returns the code and the detail.

@@ -77,6 +77,25 @@ func (c *Client) Item(ctx context.Context, app, table, key string) (value []byte
 	return value, revision, err
 }
 
+// ItemOfExistingTable is like [Client.Item], but a missing table is [ErrInvalid], so that [ErrNotFound] means a missing item.
+func (c *Client) ItemOfExistingTable(ctx context.Context, app, table, key string) (value []byte, revision uint64, err error) {
+	query := url.Values{"key": {key}, "options": {"covey-strict=true"}}
+	req := &request{method: http.MethodGet, path: withQuery(appPath(app, "stores", "table", table, "get"), query), idempotent: true, header: http.Header{}}
+	err = c.do(ctx, req, func(resp *http.Response) error {
+		if resp.StatusCode/100 != 2 {
+			return readProblem(resp, resp.Request.URL.Host)
+		}
+		reply, err := url.ParseQuery(resp.Header.Get("X-Covey-Reply"))
+		if err != nil {
+			return err
+		}
+		revision, _ = strconv.ParseUint(reply.Get("covey-revision"), 10, 64) // a typed table has none
+		value, err = readBody(resp)
+		return err
+	})
+	return value, revision, err
+}
+
 // PutItem writes an item and returns its revision, or [ErrConflict] if a condition in w
 // fails. Only unconditional writes are retried after an unknown outcome.
 func (c *Client) PutItem(ctx context.Context, app, table, key string, value []byte, w ItemWrite) (revision uint64, err error) {

@@ -151,7 +151,7 @@ func (c *Client) object(ctx context.Context, req *request, read func(*http.Respo
 			problem.Code = wire.CodeNoQuorum
 		}
 		// Keep do from treating this as a lost response.
-		return &callerError{err: &Error{Address: resp.Request.URL.Host, Problem: problem}}
+		return &callerError{err: &Error{Address: resp.Request.URL.Host, Problem: problem, NoBucket: e.Code == "NoSuchBucket"}}
 	})
 }
 

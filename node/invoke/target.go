@@ -164,6 +164,7 @@ func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor
 		Handler:        cmp.Or(c.GetCommand(), c.GetHandler()),
 		Stdio:          stdio.Options{InitRun: c.GetInitRun(), StreamOutput: c.GetStreamOutput(), OutputType: c.GetOutputType(), Pipefail: c.GetPipefail()},
 		StrictResults:  c.GetStrictResults(),
+		ExactValues:    c.GetExactValues(),
 		InheritsGroup:  c.GetInheritsGroup(),
 		Digest:         artifact.GetDigest(),
 		Image:          artifact.GetImage() != nil,

@@ -44,7 +44,7 @@ const (
 	// "bus/NAME" or "stream/NAME". It accepts OptionKey, OptionDedup and, for queues,
 	// OptionDelay, OptionGroup, OptionNoGroup, OptionPriority and OptionReplace. It returns OptionID and OptionPosition.
 	OpSend = "send"
-	// OpGet reads "table/NAME/KEY" or "bucket/NAME/KEY". For objects it accepts
+	// OpGet reads "table/NAME/KEY" or "bucket/NAME/KEY". It accepts OptionStrict and, for objects,
 	// OptionOffset and OptionLength. It returns the value as the body, along with
 	// OptionRevision, OptionModified, OptionSize and any object metadata.
 	OpGet = "get"
@@ -116,6 +116,8 @@ const (
 	OptionSize = "covey-size"
 	// OptionTTL is an item's time to live, in milliseconds, or 0 for no expiry. It defaults to the table's.
 	OptionTTL = "covey-ttl"
+	// OptionStrict, if "true", makes a missing table or bucket [ErrorInvalid], so that [ErrorNotFound] means a missing item.
+	OptionStrict = "covey-strict"
 	// OptionOffset and OptionLength select a byte range of an object.
 	OptionOffset = "covey-offset"
 	OptionLength = "covey-length"

@@ -20,7 +20,11 @@ func (s *Server) item(ctx context.Context, r *request) (*plugins.HostReply, erro
 	in := r.source()
 	source := r.in
 	if source == nil {
-		return nil, problem(frame.ErrorNotFound, "app %s has no %s %s", in.App, in.Kind, in.Name)
+		errorType := frame.ErrorNotFound
+		if r.options[frame.OptionStrict] == "true" {
+			errorType = frame.ErrorInvalid
+		}
+		return nil, problem(errorType, "app %s has no %s %s", in.App, in.Kind, in.Name)
 	}
 	if typed.Is(source) {
 		return s.typedItem(ctx, r, source)

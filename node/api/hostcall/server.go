@@ -121,7 +121,8 @@ func isOption(name string) bool {
 	switch name {
 	case frame.OptionTrace, frame.OptionKey, frame.OptionDedup, frame.OptionDelay, frame.OptionRevision, frame.OptionTTL,
 		frame.OptionOffset, frame.OptionLength, frame.OptionAfter, frame.OptionMax, frame.OptionUpload, frame.OptionPart,
-		frame.OptionGroup, frame.OptionNoGroup, frame.OptionPriority, frame.OptionReplace, frame.OptionWait, frame.OptionApp:
+		frame.OptionGroup, frame.OptionNoGroup, frame.OptionPriority, frame.OptionReplace, frame.OptionWait, frame.OptionApp,
+		frame.OptionStrict:
 		return true
 	}
 	return false

@@ -110,9 +110,10 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 		if liveRevision != 0 && cfg.GetCommand() == before.Config.GetCommand() { // an update must not change what the line does
 			cfg.Pipefail = before.Config.GetPipefail()
 		}
-		if liveRevision != 0 { // nor what the same code may return, or the groups of what it submits
+		if liveRevision != 0 { // nor what the same code may get and return, or the groups of what it submits
 			cfg.InheritsGroup = cfg.InheritsGroup && before.Config.GetInheritsGroup()
 			cfg.StrictResults = cfg.StrictResults && before.Config.GetStrictResults()
+			cfg.ExactValues = cfg.ExactValues && before.Config.GetExactValues()
 		}
 		env, _ := s.Secrets.Env(c.R.Context(), before) // without it, every variable shows as new
 		changes = deploy.ConfigChanges(before.Config, env, cfg, in.Env)

@@ -2,6 +2,7 @@ package caller
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"iter"
@@ -45,12 +46,17 @@ func (b *Bucket) Put(ctx context.Context, key, contentType string, data Data) er
 	return b.wrap("write", b.c.api.PutObject(ctx, b.app, b.name, key, contentType, open, size))
 }
 
-// Get copies an object to w, or returns an error that matches [ErrNotFound]. After another error, w may have got a part of it.
+// Get copies an object to w, or returns an error that matches [ErrNotFound]. A missing bucket is [ErrInvalid].
+// After another error, w may have got a part of it.
 func (b *Bucket) Get(ctx context.Context, key string, w io.Writer) error {
 	if key == "" {
 		return b.wrap("read", errNoKey)
 	}
-	return b.wrap("read", b.c.api.GetObject(ctx, b.app, b.name, key, w))
+	err := b.c.api.GetObject(ctx, b.app, b.name, key, w)
+	if answer, ok := errors.AsType[*client.Error](err); ok && answer.NoBucket {
+		err = fmt.Errorf("%w: the bucket does not exist", ErrInvalid)
+	}
+	return b.wrap("read", err)
 }
 
 // Delete removes an object. Deleting a missing object is not an error.

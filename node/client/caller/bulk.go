@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
 
@@ -41,8 +40,9 @@ func (f *Function[In, Out]) SubmitAll(ctx context.Context, calls []Submission[In
 	receipts := make([]Receipt, len(calls))
 	all := make([]encoded, len(calls))
 	for i, call := range calls {
-		input, err := json.Marshal(call.Input)
+		input, contentType, err := encodeValue(call.Input)
 		all[i] = encoded{input, optionsOf(opts, call.Options)}
+		all[i].contentType = contentType
 		if all[i].retryID != "" {
 			err = errRetryID
 		}
@@ -111,7 +111,7 @@ func (r *remote) submitTogether(ctx context.Context, ids []string, calls []encod
 	for i := range calls {
 		call := &calls[i]
 		in.Calls[i] = wire.Submission{
-			ID: ids[i], ContentType: "application/json", Body: call.input, RoutingKey: call.key, CallOptions: call.async.CallOptions(),
+			ID: ids[i], ContentType: call.contentType, Body: call.input, RoutingKey: call.key, CallOptions: call.async.CallOptions(),
 		}
 	}
 	out, err := r.api.SubmitPacked(ctx, r.app, r.function, in)

@@ -83,19 +83,19 @@ func newRemote(c *Client, name string) *remote {
 }
 
 func (r *remote) call(input []byte, o options) *client.Call {
-	return &client.Call{App: r.app, Function: r.function, Qualifier: r.qualifier, Body: input, Key: o.key}
+	return &client.Call{App: r.app, Function: r.function, Qualifier: r.qualifier, Body: input, ContentType: o.contentType, Key: o.key}
 }
 
-func (r *remote) invoke(ctx context.Context, input []byte, o options) ([]byte, error) {
+func (r *remote) invoke(ctx context.Context, input []byte, o options) (output, error) {
 	reply, err := r.api.Invoke(ctx, r.call(input, o))
 	// The node gets the deadline in whole milliseconds, so it may report it just before ctx does.
 	if deadline, ok := ctx.Deadline(); ok && errors.Is(err, ErrTimeout) && time.Until(deadline) <= time.Millisecond {
-		return nil, fmt.Errorf("%w: %w", ErrUnknownOutcome, context.DeadlineExceeded)
+		return output{}, fmt.Errorf("%w: %w", ErrUnknownOutcome, context.DeadlineExceeded)
 	}
 	if err != nil {
-		return nil, translate(err)
+		return output{}, translate(err)
 	}
-	return reply.Body, statusError(reply.Status, reply.Body)
+	return output{reply.Body, reply.ContentType}, statusError(reply.Status, reply.Body)
 }
 
 func (r *remote) submitAlone(ctx context.Context, id string, call encoded) (Receipt, error) {
@@ -112,27 +112,27 @@ func (r *remote) status(ctx context.Context, id string) (*CallStatus, error) {
 	return r.api.Invocation(ctx, r.app, id)
 }
 
-func (r *remote) wait(ctx context.Context, id string) ([]byte, error) {
+func (r *remote) wait(ctx context.Context, id string) (output, error) {
 	call, err := r.api.WaitResponse(ctx, r.app, id)
 	if err != nil {
-		return nil, err
+		return output{}, err
 	}
 	switch call.Status {
 	case wire.InvocationCancelled:
-		return nil, ErrCancelled
+		return output{}, ErrCancelled
 	case wire.InvocationFailed:
-		return nil, fmt.Errorf("%w: %w", ErrFailed, causeOf(call))
+		return output{}, fmt.Errorf("%w: %w", ErrFailed, causeOf(call))
 	}
-	output := bytes.NewBuffer(call.Response)
+	body := bytes.NewBuffer(call.Response)
 	if call.Response == nil {
-		if err := r.api.InvocationResult(ctx, r.app, id, output); err != nil {
-			return nil, err
+		if err := r.api.InvocationResult(ctx, r.app, id, body); err != nil {
+			return output{}, err
 		}
 	}
 	if call.StartedExecution { // the output would decode as an empty struct
-		return nil, fmt.Errorf("the function is durable, so the call has only started %s; see `covey execution`", output)
+		return output{}, fmt.Errorf("the function is durable, so the call has only started %s; see `covey execution`", body)
 	}
-	return output.Bytes(), statusError(call.HTTPStatus, output.Bytes())
+	return output{body.Bytes(), call.ContentType}, statusError(call.HTTPStatus, body.Bytes())
 }
 
 func (r *remote) cancel(ctx context.Context, id string) error {

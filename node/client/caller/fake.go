@@ -2,7 +2,6 @@ package caller
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -18,20 +17,21 @@ import (
 // package's errors. Any other, except for a context's, becomes an *Error of the type "Error". It refuses the options that a cluster would, and
 // [Submitted] shows the others.
 func Fake[In, Out any](handler func(context.Context, In) (Out, error)) *Function[In, Out] {
-	run := func(ctx context.Context, input []byte) ([]byte, error) {
-		in, err := decode[In](input, nil)
+	run := func(ctx context.Context, call encoded) (output, error) {
+		in, err := decode[In](output{call.input, call.contentType}, nil)
 		if err != nil {
-			return nil, err
+			return output{}, err
 		}
 		out, err := handler(ctx, in)
 		if err == nil {
-			return json.Marshal(out)
+			body, contentType, err := encodeValue(out)
+			return output{body, contentType}, err
 		}
 		kept := []error{ErrUnknownOutcome, ErrTimeout, ErrBusy, ErrUnavailable, ErrNotFound, ErrDenied, context.Canceled, context.DeadlineExceeded}
 		if !errors.As(err, new(*Error)) && !slices.ContainsFunc(kept, func(target error) bool { return errors.Is(err, target) }) {
 			err = &Error{Type: "Error", Message: err.Error()}
 		}
-		return nil, err
+		return output{}, err
 	}
 	return &Function[In, Out]{"fake", &fake{run: run, calls: map[string]*fakeCall{}, dedups: map[string]string{}}}
 }
@@ -56,7 +56,7 @@ func Submitted[In, Out any](f *Function[In, Out]) (all []FakeCall[In]) {
 		id := strconv.Itoa(n + 1)
 		call := backend.calls[id]
 		o := call.async
-		input, _ := decode[In](call.input, nil) // it was encoded from an In
+		input, _ := decode[In](output{call.input, call.contentType}, nil) // it was encoded from an In
 		all = append(all, FakeCall[In]{
 			ID: id, Input: input, Key: call.key, OrderKey: o.OrderKey, Dedup: o.Key, Group: o.Group, Priority: Priority(o.Priority), Delay: o.Delay, Replace: o.Replace,
 		})
@@ -65,7 +65,7 @@ func Submitted[In, Out any](f *Function[In, Out]) (all []FakeCall[In]) {
 }
 
 type fake struct {
-	run func(context.Context, []byte) ([]byte, error)
+	run func(context.Context, encoded) (output, error)
 
 	mu     sync.Mutex
 	calls  map[string]*fakeCall // guarded by mu; by ID
@@ -77,21 +77,21 @@ type fakeCall struct {
 	status, replacedBy string // guarded by fake.mu
 	cancelling         bool   // guarded by fake.mu
 	// result runs the handler at most once, and not after a cancellation.
-	result func() ([]byte, error)
+	result func() (output, error)
 }
 
-func (f *fake) invoke(ctx context.Context, input []byte, _ options) ([]byte, error) {
-	return f.run(ctx, input)
+func (f *fake) invoke(ctx context.Context, input []byte, o options) (output, error) {
+	return f.run(ctx, encoded{input, o})
 }
 
 func (f *fake) submit(ctx context.Context, input []byte, o options) (Receipt, error) {
 	call := &fakeCall{encoded: encoded{input, o}, status: wire.InvocationWaiting}
-	call.result = sync.OnceValues(func() ([]byte, error) {
+	call.result = sync.OnceValues(func() (output, error) {
 		if !f.begin(call) {
-			return nil, ErrCancelled
+			return output{}, ErrCancelled
 		}
-		output, err := f.run(context.WithoutCancel(ctx), input)
-		return f.end(call, output, err)
+		out, err := f.run(context.WithoutCancel(ctx), call.encoded)
+		return f.end(call, out, err)
 	})
 	receipt := f.store(call)
 	if !receipt.Duplicate && o.async.Delay == 0 {
@@ -141,10 +141,10 @@ func (f *fake) status(_ context.Context, id string) (*CallStatus, error) {
 	return status, nil
 }
 
-func (f *fake) wait(_ context.Context, id string) ([]byte, error) {
+func (f *fake) wait(_ context.Context, id string) (output, error) {
 	call := f.find(id)
 	if call == nil {
-		return nil, ErrNotFound
+		return output{}, ErrNotFound
 	}
 	return call.result()
 }
@@ -181,18 +181,18 @@ func (f *fake) begin(call *fakeCall) bool {
 }
 
 // end records what a handler has returned, and returns what Wait does.
-func (f *fake) end(call *fakeCall, output []byte, err error) ([]byte, error) {
+func (f *fake) end(call *fakeCall, out output, err error) (output, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
 	case call.cancelling:
 		call.status = wire.InvocationCancelled
 		call.cancelling = false
-		return nil, ErrCancelled
+		return output{}, ErrCancelled
 	case err != nil:
 		call.status = wire.InvocationFailed
-		return nil, fmt.Errorf("%w: %w", ErrFailed, err)
+		return output{}, fmt.Errorf("%w: %w", ErrFailed, err)
 	}
 	call.status = wire.InvocationSucceeded
-	return output, nil
+	return out, nil
 }

@@ -1,29 +1,36 @@
 package caller
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// Function calls one function, whose input is an In and whose output is an Out.
+// Function calls one function, whose input is an In and whose output is an Out. They travel as JSON, except that
+// a []byte travels as bytes. An Out that is a string also takes plain text, and an any takes all three.
 type Function[In, Out any] struct {
 	name    string
 	backend backend
 }
 
-// backend is a cluster or a fake. Inputs and outputs are JSON.
+// backend is a cluster or a fake. An input has the content type in its options.
 type backend interface {
-	invoke(ctx context.Context, input []byte, o options) ([]byte, error)
+	invoke(ctx context.Context, input []byte, o options) (output, error)
 	submit(ctx context.Context, input []byte, o options) (Receipt, error)
 	// submitAll sets the receipts of the calls that it stores. refused is nil, or has the reason for refusing each.
 	submitAll(ctx context.Context, calls []encoded, receipts []Receipt) (refused []error, err error)
 	status(ctx context.Context, id string) (*CallStatus, error)
-	wait(ctx context.Context, id string) ([]byte, error)
+	wait(ctx context.Context, id string) (output, error)
 	cancel(ctx context.Context, id string) error
+}
+
+// output is what a function has returned.
+type output struct {
+	body        []byte
+	contentType string
 }
 
 // Receipt confirms a submitted call.
@@ -114,18 +121,18 @@ func wrap(action, name string, err error) error {
 
 func encode(in any, opts []Option) (input []byte, o options, err error) {
 	o = optionsOf(opts)
-	if input, err = json.Marshal(in); err != nil {
+	if input, o.contentType, err = encodeValue(in); err != nil {
 		return nil, o, fmt.Errorf("encode input: %w", err)
 	}
 	return input, o, o.validate()
 }
 
 // decode turns an empty output into the zero value.
-func decode[T any](output []byte, err error) (value T, _ error) {
-	if err != nil || len(output) == 0 {
+func decode[T any](out output, err error) (value T, _ error) {
+	if err != nil {
 		return value, err
 	}
-	if err := json.Unmarshal(output, &value); err != nil {
+	if err := decodeValue(out.body, cmp.Or(out.contentType, typeBytes), &value); err != nil {
 		return value, fmt.Errorf("the function has run, but its output is no %T: %w", value, err)
 	}
 	return value, nil

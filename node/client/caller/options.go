@@ -30,6 +30,8 @@ type options struct {
 	// hasDelay tells a delay of 0 from a queue's default.
 	hasDelay bool
 	retryID  string
+	// contentType is that of the input.
+	contentType string
 }
 
 func optionsOf(lists ...[]Option) (o options) {

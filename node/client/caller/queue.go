@@ -7,7 +7,7 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// Source sends values of the type T, as JSON, to a queue, a topic or a stream.
+// Source sends values of the type T to a queue, a topic or a stream: a []byte as bytes, and any other as JSON.
 type Source[T any] struct {
 	c               *Client
 	app, kind, name string
@@ -37,8 +37,13 @@ func (s *Source[T]) Send(ctx context.Context, value T, opts ...Option) (id strin
 	}
 	given := o.async.CallOptions()
 	message := wire.Publication{Dedup: given.Dedup, Replace: given.Replace, Event: wire.Event{
-		Key: cmp.Or(given.OrderKey, o.key), Group: given.Group, Priority: given.Priority, ContentType: "application/json", Text: string(body),
+		Key: cmp.Or(given.OrderKey, o.key), Group: given.Group, Priority: given.Priority, ContentType: o.contentType,
 	}}
+	if o.contentType == typeBytes {
+		message.Bytes = body
+	} else {
+		message.Text = string(body)
+	}
 	if o.hasDelay {
 		if s.kind != "queue" && given.DelayMS > 0 {
 			return "", wrap("send to", s.name, errDelay)

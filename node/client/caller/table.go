@@ -57,12 +57,12 @@ func writeOf(opts []ItemOption) (w client.ItemWrite) {
 	return w
 }
 
-// Get returns an item, or an error that matches [ErrNotFound].
+// Get returns an item, or an error that matches [ErrNotFound]. A missing table is [ErrInvalid].
 func (t *Table[T]) Get(ctx context.Context, key string) (Item[T], error) {
 	if key == "" {
 		return Item[T]{}, t.wrap("read", errNoKey)
 	}
-	value, revision, err := t.c.api.Item(ctx, t.app, t.name, key)
+	value, revision, err := t.c.api.ItemOfExistingTable(ctx, t.app, t.name, key)
 	if err != nil {
 		return Item[T]{}, t.wrap("read", err)
 	}
@@ -71,7 +71,7 @@ func (t *Table[T]) Get(ctx context.Context, key string) (Item[T], error) {
 
 func (t *Table[T]) itemOf(key string, value []byte, revision uint64) (Item[T], error) {
 	item := Item[T]{Key: key, Revision: revision}
-	if err := json.Unmarshal(value, &item.Value); err != nil {
+	if err := unmarshal(value, &item.Value); err != nil {
 		return item, t.wrap("read", fmt.Errorf("the item %.80q is no %T: %w", key, item.Value, err))
 	}
 	return item, nil

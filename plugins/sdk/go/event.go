@@ -64,7 +64,7 @@ func WithAttribute(name, value string) EventOption {
 
 // send submits an event or asynchronous call.
 func send(ctx context.Context, op, target string, payload any, options []EventOption) (Receipt, error) {
-	body, contentType, err := encode(payload)
+	body, contentType, err := encodePayload(payload)
 	if err != nil {
 		return Receipt{}, err
 	}

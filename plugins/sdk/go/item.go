@@ -46,7 +46,7 @@ type Item struct {
 
 // Decode unmarshals the JSON value into v.
 func (i *Item) Decode(v any) error {
-	if err := json.Unmarshal(i.Value, v); err != nil {
+	if err := unmarshal(i.Value, v); err != nil {
 		return fmt.Errorf("decode item %s: %w", i.Key, err)
 	}
 	return nil
@@ -99,7 +99,7 @@ func (s Store) callHost(ctx context.Context, op, key string, request frame.HostR
 	return callHost(ctx, &request, body)
 }
 
-// Get returns an item, or an error that matches [ErrNotFound].
+// Get returns an item, or an error that matches [ErrNotFound]. A missing table or bucket is another error.
 func (s Store) Get(ctx context.Context, key string, options ...ItemOption) (*Item, error) {
 	r, err := s.Open(ctx, key, options...)
 	if err != nil {
@@ -117,7 +117,8 @@ func (s Store) Get(ctx context.Context, key string, options ...ItemOption) (*Ite
 
 // get reads as much as fits one host call.
 func (s Store) get(ctx context.Context, key string, options ...ItemOption) (*Item, error) {
-	reply, err := s.callHost(ctx, frame.OpGet, key, frame.HostRequest{}, nil, options)
+	strict := frame.HostRequest{Attributes: frame.Attributes{{Name: frame.OptionStrict, Value: "true"}}}
+	reply, err := s.callHost(ctx, frame.OpGet, key, strict, nil, options)
 	if err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"strconv"
 	"time"
+	"unicode/utf8"
 
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -89,6 +90,17 @@ func callFake(ctx context.Context, p Platform, request *frame.HostRequest, paylo
 	return reply, nil
 }
 
+// encodePayload is [encode] for a call or an event. Bytes need a content type, because a payload without one counts as JSON.
+func encodePayload(payload any) ([]byte, string, error) {
+	if data, ok := payload.([]byte); ok {
+		return data, typeBytes, nil
+	}
+	if text, ok := payload.(string); ok && !utf8.ValidString(text) {
+		return nil, "", fmt.Errorf("encode payload: %w", errNotUTF8)
+	}
+	return encode(payload)
+}
+
 // encode returns the bytes and content type of a payload. Values other than bytes and
 // strings are encoded as JSON.
 func encode(payload any) ([]byte, string, error) {
@@ -113,6 +125,7 @@ func encode(payload any) ([]byte, string, error) {
 // qualifier, as in "resize:3" or "resize:beta". ctx must come from a handler or
 // [OnInit], and its deadline applies to the call. If the function fails, the error
 // wraps an *[Error]. An error that wraps [ErrNotStarted] is safe to retry.
+// The payload has no content type, so the function takes it for JSON.
 func Invoke(ctx context.Context, name string, payload []byte) ([]byte, error) {
 	reply, err := callHost(ctx, &frame.HostRequest{Op: frame.OpInvoke, Target: name}, payload)
 	if err != nil {

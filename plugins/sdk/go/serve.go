@@ -2,7 +2,6 @@ package covey
 
 import (
 	"context"
-	"encoding/json"
 	"io"
 
 	"github.com/covey-dev/covey/plugins/sdk/go/internal/hosting"
@@ -37,25 +36,26 @@ func Serve(handler func(ctx context.Context, payload []byte) ([]byte, error), op
 	serve(func(c *call) ([]byte, error) { return handler(c, c.payload) }, opts)
 }
 
-// ServeJSON is like [Serve] with JSON input and output. An empty payload decodes to the
+// ServeJSON is like [Serve] with JSON input and output. A string also takes plain text, a []byte takes and
+// returns bytes, and an any takes all three. An empty payload decodes to the
 // zero value of In. An invalid payload fails with error type InvalidInput without
 // running handler.
 func ServeJSON[In, Out any](handler func(ctx context.Context, in In) (Out, error), opts ...Option) {
 	serve(func(c *call) ([]byte, error) {
 		var in In
-		if len(c.payload) > 0 {
-			if err := json.Unmarshal(c.payload, &in); err != nil {
-				return nil, Final(&Error{Type: "InvalidInput", Message: err.Error()})
-			}
+		if err := decodeValue(c.payload, c.invocation.ContentType, &in); err != nil {
+			return nil, Final(&Error{Type: "InvalidInput", Message: err.Error()})
 		}
-		c.result.ContentType = "application/json"
 		out, err := handler(c, in)
 		if err != nil {
 			return nil, err
 		}
-		b, err := json.Marshal(out)
+		b, contentType, err := encodeValue(out)
 		if err != nil {
 			return nil, Final(&Error{Type: "BadResult", Message: "the handler has finished, but its result cannot be encoded: " + err.Error()})
+		}
+		if c.result.ContentType == "" {
+			c.result.ContentType = contentType
 		}
 		return b, nil
 	}, opts)

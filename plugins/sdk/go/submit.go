@@ -89,7 +89,7 @@ type bulk struct {
 }
 
 func (b *bulk) add(ctx context.Context, payload any, options []EventOption) error {
-	body, contentType, err := encode(payload)
+	body, contentType, err := encodePayload(payload)
 	if err != nil {
 		return err
 	}

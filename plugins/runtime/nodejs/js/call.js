@@ -3,7 +3,7 @@
 
 const { Context } = require('./covey/context.js');
 const { CoveyError } = require('./covey/errors.js');
-const { decode, encode } = require('./covey/invoke.js');
+const { checkText, decode, encode } = require('./covey/invoke.js');
 const { strictJSON } = require('./covey/json.js');
 const shared = require('./covey/shared.js');
 const codec = require('./codec.js');
@@ -97,7 +97,7 @@ class Call {
 		let body;
 		let contentType;
 		if (typeof value === 'string') {
-			[body, contentType] = [value, 'text/plain; charset=utf-8'];
+			[body, contentType] = [encodable(() => checkText(value)), 'text/plain; charset=utf-8'];
 		} else if (typeof value === 'object' && value !== null && (value instanceof Uint8Array || value instanceof ArrayBuffer)) {
 			({ body, contentType } = encode(value));
 		} else {
@@ -277,8 +277,16 @@ function bytesOf(piece) {
 }
 
 function jsonOf(value, strict) {
+	return encodable(() => (strict ? strictJSON(value) : JSON.stringify(value) ?? 'null'));
+}
+
+/**
+ * Returns the text of a result, or throws BadResult.
+ * @type {(encodeResult: () => string) => string}
+ */
+function encodable(encodeResult) {
 	try {
-		return strict ? strictJSON(value) : JSON.stringify(value) ?? 'null';
+		return encodeResult();
 	} catch (err) {
 		throw badResult(err?.message);
 	}

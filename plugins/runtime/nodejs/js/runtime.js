@@ -107,6 +107,7 @@ class Runtime {
 			}
 			provideToImport(setup.code, setup.cache);
 			this.strictResults = process.env.COVEY_STRICT_RESULTS !== undefined;
+			shared.host.exactValues = process.env.COVEY_EXACT_VALUES !== undefined;
 			if (process.env.COVEY_DURABLE) {
 				require('./covey/hold.cjs');
 				this.withClient = require('./checkpoints.js').withClient(this.host(), process.env);

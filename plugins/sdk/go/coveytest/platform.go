@@ -170,7 +170,11 @@ func (p *Platform) Call(ctx context.Context, op, target string, attributes map[s
 		}
 		s := p.stores[kind+"/"+name]
 		if s == nil {
-			return nil, nil, failure(frame.ErrorNotFound, "there is no %s %s; pass it to coveytest.New", kind, name)
+			errorType := frame.ErrorNotFound
+			if r.options[frame.OptionStrict] == "true" {
+				errorType = frame.ErrorInvalid
+			}
+			return nil, nil, failure(errorType, "there is no %s %s; pass it to coveytest.New", kind, name)
 		}
 		p.serial++
 		return s.serve(r, key, p.serial)

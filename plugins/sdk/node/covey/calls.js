@@ -3,7 +3,7 @@
 
 const { setTimeout: sleep } = process.getBuiltinModule?.('node:timers/promises') ?? require('node:timers/promises');
 const { CoveyError, functionError, platformError, statusError } = require('./errors.js');
-const { decodeReply, parseText, within } = require('./invoke.js');
+const { checkOptions, decodeReply, parseText, within } = require('./invoke.js');
 const { maxBody, maxBytes, maxCalls, packedType } = require('./options_gen.js');
 const { checkAttributes, pack, receiptsOf, submission } = require('./packed.js');
 const { ask, contentOf, optionsOf, receiptOf } = require('./platform.js');
@@ -270,6 +270,7 @@ class Group extends Selection {
 
 	/** @param {Options} [options] */
 	async wait(options) {
+		checkOptions(options, ['signal', 'timeout']);
 		const counts = await until((state) => state.waiting + state.running === 0, this.#via, 'group', this.#name, { ...options, app: this.#app });
 		// A group's name may contain @, so it cannot select an app. Zeros would look as if the other app's calls had ended.
 		const mistaken = /^(.+)@([\w-]+)$/.exec(this.#name);

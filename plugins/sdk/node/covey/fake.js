@@ -93,7 +93,9 @@ class FakeCluster {
 		case 'redrive-calls':
 			return withJSON({ affected: this.#redrive(this.#selected(request)) });
 		}
-		this.#need(op, target.split('/', 2).join('/'));
+		const store = target.split('/', 2).join('/');
+		demand(op !== 'get' || this.#sources.has(store), `the test's cluster has no ${store}`);
+		this.#need(op, store);
 		return this.#stores.serve(op, target, request);
 	}
 
@@ -409,7 +411,7 @@ const laneOf = (call) => call.key ? `${functionOf(call.target)}:${call.key}` : c
 /** @type {(options: Fields) => Fields} */
 const withoutOptions = (options) => Object.fromEntries(Object.entries(options).filter(([name]) => !name.startsWith('covey-')));
 /** @type {(request: Request) => unknown} */
-const payloadOf = ({ body, contentType }) => body.length === 0 && !contentType.startsWith('text/') ? {} : decode(body, contentType);
+const payloadOf = ({ body, contentType }) => body.length === 0 && ['', 'application/json'].includes(contentType) ? {} : decode(body, contentType);
 
 /** @type {(call: Fields, request: Request, handler: Handler) => Promise<Reply>} */
 async function answer(call, request, handler) {

@@ -8,6 +8,7 @@ const { log } = require('./log.js');
 const platform = require('./platform.js');
 
 const { Bucket, Source, Store, progress } = platform;
+const { checkOptions } = calling;
 
 // operationsOn returns the functions of the module, or the methods of a Client with that cluster. They need no `this`.
 function operationsOn(remote) {
@@ -15,12 +16,12 @@ function operationsOn(remote) {
 	const own = {
 		invoke: (name, payload, options) => calling.invoke(name, payload, options, remote),
 		submit: (name, payload, options) => platform.submit(remote, String(name), payload, options),
-		submitAll: (name, payloads, options) => calls().submitAll(remote, String(name), payloads, options),
-		status: (id, options) => calls().status(remote, String(id), options),
-		wait: (id, options) => calls().wait(remote, String(id), options),
-		cancel: (id, options) => calls().cancel(remote, String(id), options),
-		group: (name, options) => new (calls().Group)(remote, name, options),
-		select: (conditions, options) => new (calls().Selection)(remote, conditions, options),
+		submitAll: async (name, payloads, options) => calls().submitAll(remote, String(name), payloads, platform.bulkOptions(options)),
+		status: async (id, options) => calls().status(remote, String(id), checkOptions(options, ['app'])),
+		wait: async (id, options) => calls().wait(remote, String(id), checkOptions(options, ['app', 'raw', 'signal', 'timeout'])),
+		cancel: async (id, options) => calls().cancel(remote, String(id), checkOptions(options, ['app'])),
+		group: (name, options) => new (calls().Group)(remote, name, checkOptions(options, ['app'])),
+		select: (conditions, options) => new (calls().Selection)(remote, conditions, checkOptions(options, ['app'])),
 		newFunction: (name) => calls().newFunction(own, String(name)),
 		bucket: (name) => new Bucket(remote, name),
 		bus: (name) => new Source(remote, 'bus', name),
@@ -35,7 +36,7 @@ function operationsOn(remote) {
 class Client {
 	constructor(options = {}) {
 		const { Remote } = require('./remote.js');
-		Object.assign(this, operationsOn(new Remote(options)));
+		Object.assign(this, operationsOn(new Remote(checkOptions(options, ['address', 'app', 'ca', 'context', 'token']))));
 	}
 }
 

@@ -2,7 +2,7 @@
 'use strict';
 
 const { CoveyError } = require('./errors.js');
-const { strictJSON } = require('./json.js');
+const { isExact, strictJSON } = require('./json.js');
 const { log } = require('./log.js');
 const shared = require('./shared.js');
 
@@ -10,7 +10,7 @@ const shared = require('./shared.js');
 // strings are encoded as JSON.
 function encode(value) {
 	if (typeof value === 'string') {
-		return { body: Buffer.from(value), contentType: 'text/plain; charset=utf-8' };
+		return { body: Buffer.from(checkText(value)), contentType: 'text/plain; charset=utf-8' };
 	}
 	if (value instanceof Uint8Array) {
 		return { body: value, contentType: 'application/octet-stream' };
@@ -18,10 +18,22 @@ function encode(value) {
 	if (value instanceof ArrayBuffer || value instanceof SharedArrayBuffer) {
 		return { body: new Uint8Array(value), contentType: 'application/octet-stream' };
 	}
-	const json = shared.host ? JSON.stringify(value) ?? 'null' : strictJSON(value);
+	const json = isExact() ? strictJSON(value) : JSON.stringify(value) ?? 'null';
 	return { body: Buffer.from(json), contentType: 'application/json' };
 }
 
+/**
+ * Returns a string, or throws if UTF-8 cannot hold it.
+ * @type {(value: string) => string}
+ */
+function checkText(value) {
+	if (isExact() && /\p{Surrogate}/u.test(value)) {
+		throw new TypeError('the string has half of a surrogate pair, which UTF-8 cannot hold');
+	}
+	return value;
+}
+
+const bytes = /^application\/octet-stream\s*(?:;|$)/i;
 const json = /^application\/(?:[^;]+\+)?json\s*(?:;|$)/i;
 const text = /^text\//i;
 // Clients send these types by default, regardless of the body (for example, curl -d).
@@ -38,15 +50,28 @@ function parse(body) {
 	if (decoded === undefined) {
 		throw new SyntaxError('the JSON is not in UTF-8');
 	}
-	if (decoded[0] === '\ufeff') {
-		throw new SyntaxError('the JSON begins with a byte order mark');
-	}
-	return parseText(decoded);
+	return parseValue(decoded);
 }
 
 // An integer beyond 2^53 is at least 9e15, so times in microseconds skip the slow check. This also matches within a string.
 const longInteger = /(?<![\d."])(?:\d{17,}|9\d{15})(?![\d.eE"])/;
 let hasWarned = false;
+
+/**
+ * Parses a payload, a result or an item. With exact values, it throws a RangeError instead of rounding an integer.
+ * @type {(source: string) => unknown}
+ */
+function parseValue(source) {
+	const unmarked = source[0] === '\ufeff' ? source.slice(1) : source;
+	if (!isExact()) {
+		return parseText(unmarked);
+	}
+	const value = JSON.parse(unmarked);
+	if (longInteger.test(unmarked) && roundsAnInteger(unmarked)) {
+		throw new RangeError('the JSON has an integer beyond 2^53, which JavaScript would round; send it as a string, or parse the raw bytes');
+	}
+	return value;
+}
 
 // parseText is JSON.parse, but warns once in each process if that rounds an integer.
 function parseText(source) {
@@ -70,8 +95,11 @@ function roundsAnInteger(source) {
 
 // decode parses a body as JSON if the content type is JSON or missing, and throws
 // SyntaxError if it is invalid. It returns UTF-8 text as a string and anything else as bytes.
-// A body with a generic content type is parsed as JSON if possible.
+// A form is parsed as JSON if possible, and so is application/octet-stream without exact values.
 function decode(body, contentType) {
+	if (isExact() && bytes.test(contentType)) {
+		return body;
+	}
 	if (contentType === '' || contentType === 'application/json' || json.test(contentType)) {
 		return parse(body);
 	}
@@ -82,8 +110,8 @@ function decode(body, contentType) {
 		if (body[0] === 0x7b || body[0] === 0x5b) {
 			try {
 				return parse(body);
-			} catch {
-				// It only looked like JSON.
+			} catch (err) {
+				rethrowRounding(err); // Otherwise it only looked like JSON.
 			}
 		}
 		if (contentType.length > 24) {
@@ -91,6 +119,13 @@ function decode(body, contentType) {
 		}
 	}
 	return body;
+}
+
+/** @type {(err: unknown) => void} */
+function rethrowRounding(err) {
+	if (err instanceof RangeError) {
+		throw err;
+	}
 }
 
 const emptyBody = { body: new Uint8Array(0), contentType: 'application/json' };
@@ -130,7 +165,21 @@ async function within(timeout, signal, work) {
 	}
 }
 
+/**
+ * Returns the options, or throws if one is not among the known ones, as when it is misspelled.
+ * @type {<T>(options: T, known: string[]) => T}
+ */
+function checkOptions(options, known) {
+	for (const name in options) {
+		if (isExact() && !known.includes(name)) {
+			throw new TypeError(`there is no option ${name}; the options are ${known.join(', ')}`);
+		}
+	}
+	return options;
+}
+
 async function invoke(name, payload, options = {}, remote) {
+	checkOptions(options, ['contentType', 'context', 'raw', 'signal', 'timeout']);
 	const context = options.context ?? shared.storage.getStore();
 	if (Object.hasOwn(context ?? {}, 'invoke')) {
 		return context.invoke(name, payload); // A test stub.
@@ -147,14 +196,15 @@ async function invoke(name, payload, options = {}, remote) {
 // decodeReply is a lenient decode. It returns the bytes if the content type is missing
 // or wrong.
 function decodeReply({ body, contentType }) {
-	if (contentType === '' || body.length === 0) {
+	if (contentType === '' || (body.length === 0 && !isExact())) {
 		return body;
 	}
 	try {
 		return decode(body, contentType);
-	} catch {
+	} catch (err) {
+		rethrowRounding(err);
 		return body;
 	}
 }
 
-module.exports = { backend, decode, decodeReply, encode, invoke, parseText, within };
+module.exports = { backend, checkOptions, checkText, decode, decodeReply, encode, invoke, parseText, parseValue, within };

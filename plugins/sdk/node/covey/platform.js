@@ -3,12 +3,13 @@
 
 const shared = require('./shared.js');
 const { CoveyError } = require('./errors.js');
-const { backend, encode, parseText, within } = require('./invoke.js');
-const { strictJSON } = require('./json.js');
+const { backend, checkOptions, encode, parseValue, within } = require('./invoke.js');
+const { isExact, strictJSON } = require('./json.js');
 
 const emptyBody = { body: Buffer.alloc(0), contentType: '' };
 // How much of a large object one host call transfers.
 const partSize = 5 << 20;
+const callOptions = ['attributes', 'contentType', 'dedup', 'delay', 'group', 'key', 'priority', 'replace', 'type'];
 
 // ask makes a host call, labelled with the async context. options holds [name, value] pairs;
 // undefined and null values are omitted. remote is a Client's cluster, or undefined.
@@ -44,6 +45,7 @@ function contentOf(payload, { contentType }) {
 
 // submit stores a call and resolves to its id, or to its receipt if the options ask for that.
 async function submit(remote, name, payload, options = {}) {
+	checkOptions(options, [...callOptions, 'receipt', 'retryId', 'timeout']);
 	const pairs = [...optionsOf(options), ['covey-retry-id', options.retryId]];
 	const content = contentOf(payload, options);
 	try {
@@ -70,6 +72,7 @@ class Source {
 	}
 
 	async send(payload, options = {}) {
+		checkOptions(options, callOptions);
 		return receiptOf((await ask(this.#remote, 'send', this.#target, contentOf(payload, options), optionsOf(options))).metadata).id;
 	}
 }
@@ -86,7 +89,7 @@ class Item {
 	}
 
 	json() {
-		return parseText(this.text());
+		return parseValue(this.text());
 	}
 
 	text() {
@@ -106,10 +109,13 @@ class Store {
 		this.#target = `${kind}/${name}/`;
 	}
 
-	async get(key, { offset, length } = {}) {
+	async get(key, options = {}) {
+		checkOptions(options, ['length', 'offset']);
 		let reply;
 		try {
-			reply = await ask(this.#remote, 'get', this.#target + keyText(key), emptyBody, [['covey-offset', offset], ['covey-length', length]]);
+			reply = await ask(this.#remote, 'get', this.#target + keyText(key), emptyBody, [
+				['covey-offset', options.offset], ['covey-length', options.length], ['covey-strict', isExact() || undefined],
+			]);
 		} catch (err) {
 			if (err.platform && err.type === 'NotFound') {
 				return undefined;
@@ -124,7 +130,9 @@ class Store {
 		});
 	}
 
-	async put(key, value, { revision, ttl, contentType, attributes = {} } = {}) {
+	async put(key, value, options = {}) {
+		checkOptions(options, ['attributes', 'contentType', 'revision', 'ttl']);
+		const { revision, ttl, contentType, attributes = {} } = options;
 		const encoded = encode(value);
 		const { metadata } = await ask(this.#remote, 'put', this.#target + keyText(key), { body: encoded.body, contentType: contentType ?? encoded.contentType }, [
 			...Object.entries(attributes), ['covey-revision', revision], ['covey-ttl', ttl],
@@ -132,8 +140,9 @@ class Store {
 		return Number(metadata['covey-revision'] ?? 0);
 	}
 
-	async delete(key, { revision } = {}) {
-		await ask(this.#remote, 'delete', this.#target + keyText(key), emptyBody, [['covey-revision', revision]]);
+	async delete(key, options = {}) {
+		checkOptions(options, ['revision']);
+		await ask(this.#remote, 'delete', this.#target + keyText(key), emptyBody, [['covey-revision', options.revision]]);
 	}
 
 	async* list(prefix = '') {
@@ -159,7 +168,9 @@ class Bucket extends Store {
 	}
 
 	// read resolves to an Item with the first part, and an iterator over all parts.
-	async #read(key, { offset = 0, length = Infinity } = {}) {
+	async #read(key, range = {}) {
+		checkOptions(range, ['length', 'offset']);
+		const { offset = 0, length = Infinity } = range;
 		const context = shared.storage.getStore(); // A stream may be read from any callback.
 		const fetch = (at) => shared.storage.run(context, () => super.get(key, { offset: at, length: Math.min(offset + length - at, partSize) }));
 		const item = await fetch(offset);
@@ -196,7 +207,10 @@ class Bucket extends Store {
 		return (process.getBuiltinModule?.('node:stream') ?? require('node:stream')).Readable.from(chunks, { objectMode: false });
 	}
 
-	async put(key, value, { revision, contentType, attributes = {} } = {}) {
+	async put(key, value, options = {}) {
+		checkOptions(options, ['attributes', 'contentType', 'revision']);
+		const { revision, attributes = {} } = options;
+		let { contentType } = options;
 		if (!value?.[Symbol.asyncIterator]) {
 			const encoded = encode(value);
 			contentType ??= encoded.contentType;
@@ -243,8 +257,18 @@ async function* parts(chunks) {
 	yield part.subarray(0, filled);
 }
 
+/**
+ * Checks the options of submitAll, and those that its each returns.
+ * @type {(options?: { each?: (payload: unknown) => object }) => object}
+ */
+function bulkOptions(options = {}) {
+	const { each } = checkOptions(options, [...callOptions, 'each', 'receipt']);
+	const own = callOptions.filter((name) => name !== 'attributes' && name !== 'type');
+	return { ...options, each: each && ((payload) => checkOptions(each(payload), own)) };
+}
+
 async function progress(value) {
 	await ask(undefined, 'progress', '', { body: Buffer.from(strictJSON(value)), contentType: 'application/json' });
 }
 
-module.exports = { Bucket, Source, Store, ask, contentOf, optionsOf, progress, receiptOf, submit };
+module.exports = { Bucket, Source, Store, ask, bulkOptions, contentOf, optionsOf, progress, receiptOf, submit };

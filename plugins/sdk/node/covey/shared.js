@@ -18,6 +18,7 @@ if (!globalThis[key]) {
 		//   for the copies of earlier releases
 		//   ask(context, op, target, body, { contentType, signal, attributes }) → Promise<{ body, contentType, attributes }>
 		//   write(line), which writes a log line
+		//   exactValues, which is true unless the version was deployed without them
 		host: undefined,
 		// fake is the open fakeCluster, if any. It has ask too.
 		fake: undefined,

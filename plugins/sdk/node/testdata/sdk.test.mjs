@@ -127,12 +127,17 @@ test('log output is human-readable outside a node', () => {
 	assert.equal(typeof log.trace, 'function');
 });
 
-test('a rounded integer is reported once', (t) => {
+test('a rounded integer is refused, and a version without exact values reports it once', (t) => {
 	const { decode } = createRequire(import.meta.url)('./node_modules/covey/invoke.js');
 	const written = t.mock.method(process.stderr, 'write', () => true).mock;
 	const parse = (text) => decode(Buffer.from(text), 'application/json');
 	parse('[9007199254740991, 0.30000000000000004, 100000000000000000000, "an \\" id 9007199254740993 in text"]');
+	assert.throws(() => parse('{"id":-9007199254740993}'), RangeError);
 	assert.equal(written.callCount(), 0);
+	const shared = createRequire(import.meta.url)('./node_modules/covey/shared.js');
+	shared.host = { exactValues: false, write: (line) => process.stderr.write(line) };
+	t.after(() => { shared.host = undefined; });
+	assert.deepEqual(decode(Buffer.from('[1]'), 'application/octet-stream'), [1]);
 	parse('{"id":-9007199254740993}');
 	parse('{"id":9007199254740993}');
 	assert.equal(written.callCount(), 1);

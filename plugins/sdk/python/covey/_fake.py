@@ -19,7 +19,7 @@ from typing import Any
 from . import _host
 from ._context import Context, _current
 from ._errors import Error, NotFound
-from ._host import Reply, encode, receipt
+from ._host import Reply, decode_payload, encode, receipt
 from ._options_gen import MAX_DELAY_MILLIS, MAX_GROUP, MAX_KEY, MAX_VERSION_DELAY_MILLIS, OPTIONS, PRIORITIES, STATES
 from ._packed import check_attributes
 from ._stores import Platform
@@ -39,7 +39,7 @@ class Call:
     target: str
     """The function's name, or a source such as "queue/orders"."""
     payload: Any
-    """As a handler gets it: parsed if it is JSON, and else bytes."""
+    """As a handler gets it: a JSON value, text or bytes."""
     group: str | None = None
     priority: str = "normal"
     key: str | None = None
@@ -137,11 +137,10 @@ class Cluster:
 
     def _new(self, target: str, request: Reply) -> Call:
         given = request.attributes
-        is_json = request.content_type == "application/json"
         return Call(
             id=f"call-{len(self._by_id) + len(self.sent) + len(self.invoked) + 1}",
             target=target,
-            payload=request.json() if is_json else bytes(request) or None,
+            payload=decode_payload(request, request.content_type),
             group=given.get("covey-group") or None,
             priority=given.get("covey-priority") or "normal",
             key=given.get("covey-key") or None,
@@ -219,6 +218,7 @@ class Cluster:
 
     def _item(self, op: str, target: str, request: Reply) -> Reply:
         kind, name, key = target.split("/", 2)
+        _require(op != "get" or f"{kind}/{name}" in self._sources, f"the test's cluster has no {kind}/{name}")
         self._need(op, f"{kind}/{name}")
         _require(op == "list" or 0 < len(key.encode()) <= 1024 and "\0" not in key, "a key must have 1 to 1024 bytes, and no NUL")
         if kind == "table":
@@ -377,7 +377,7 @@ def _answer(call: Call, handler: Handler) -> Reply:
     if raw:
         output = handler(io.BytesIO(given) if raw == "file" else bytes(given), context)
     else:
-        output = handler(given.json() if given.content_type == "application/json" else call.payload, context)
+        output = handler(decode_payload(given, given.content_type), context)
     if inspect.iscoroutine(output):
         output = asyncio.run(output)
     try:

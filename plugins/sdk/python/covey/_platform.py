@@ -9,7 +9,7 @@ from base64 import b64decode
 from . import _host
 from ._context import current
 from ._errors import Conflict, Error, NotFound, Timeout
-from ._host import CallID, Reply, encode
+from ._host import CallID, Reply, encode, encode_payload
 
 _PART_SIZE = 5 << 20  # How much of a large object one host call transfers.
 
@@ -138,7 +138,7 @@ class Source:
         if type is not None:
             attributes = {**(attributes or {}), "type": type}
         options = _call_options(attributes, group=group, priority=priority, key=key, delay=delay, dedup=dedup, replace=replace)
-        return (yield ("send", self._target, *encode(payload), options)).attributes.get("covey-id", "")
+        return (yield ("send", self._target, *encode_payload(payload), options)).attributes.get("covey-id", "")
 
     send, asend = _sync_and_async(_send)
 
@@ -175,9 +175,13 @@ class Store:
         self._target = f"{kind}/{name}/"
 
     def _get(self, key, *, offset=None, length=None):
-        """Return an Item, or None if it does not exist. offset and length select a byte range."""
+        """Return an Item, or None if it does not exist. offset and length select a byte range.
+
+        A missing table or bucket raises Error.
+        """
+        options = _options(None, offset=offset, length=length, strict="true" if _host.exact else None)
         try:
-            reply = yield "get", self._target + _key(key), b"", "", _options(None, offset=offset, length=length)
+            reply = yield "get", self._target + _key(key), b"", "", options
         except NotFound:
             return None
         attrs = reply.attributes
@@ -364,7 +368,7 @@ class Operations:
         and is safe to retry. After timeout seconds it raises Timeout, and the call may run on.
         In a function, the current call's deadline applies too.
         """
-        body, content_type = encode(payload)
+        body, content_type = encode_payload(payload)
         return (yield "invoke", name, body, content_type, () if timeout is None else _options(None, timeout=_millis(timeout)))
 
     invoke, ainvoke = _sync_and_async(_invoke)
@@ -391,7 +395,7 @@ class Operations:
         if timeout is not None or retry_id is not None:
             options += _options(None, timeout=_millis(timeout), **{"retry-id": retry_id})
         try:
-            return _call_id((yield ("submit", name, *encode(payload), options)))
+            return _call_id((yield ("submit", name, *encode_payload(payload), options)))
         except Timeout as err:
             raise Error("OutcomeUnknown", f"the call may have been stored: {err.message}", platform=True) from None
 

@@ -112,7 +112,7 @@ class ClusterTest(unittest.TestCase):
         (call,), (message,) = cluster.calls, cluster.sent
         self.assertEqual((call.target, call.payload, call.group, call.priority), ("report", {"month": 1}, "7", "low"))
         self.assertEqual((call.key, call.delay, call.attributes, call.status), ("k", 60, {"a": "1"}, "waiting"))
-        self.assertEqual((message.target, message.payload, message.dedup), ("queue/mail", b"hello", "d"))
+        self.assertEqual((message.target, message.payload, message.dedup), ("queue/mail", "hello", "d"))
 
     def test_a_delay_may_be_a_time(self):
         now, hour = datetime.datetime.now(datetime.timezone(datetime.timedelta(hours=9))), datetime.timedelta(hours=1)

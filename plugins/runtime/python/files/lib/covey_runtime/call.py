@@ -1,7 +1,6 @@
 """Runs one call, from its INVOKE frame to its response."""
 
 import io
-import json
 import os
 import sys
 import threading
@@ -10,12 +9,11 @@ from functools import lru_cache
 
 from covey import Cancelled, Context, Error, Interrupted
 from covey._context import _current
-from covey._host import encode
+from covey._host import decode_payload, encode
 
 from . import failure, wire
 
 _new_context = Context.__new__
-_decode = json.JSONDecoder().decode
 # Result types that cannot be generators or awaitables.
 _PLAIN = frozenset((dict, list, str, bytes, int, float, bool, type(None)))
 _BLOCK = 256 << 10
@@ -52,32 +50,10 @@ def parse_context(head, body):
 
 
 def event(context, raw=False):
-    """Decode the payload into the handler's event.
-
-    A payload declared as JSON must parse. One with no content type, or with curl's default
-    form type, is parsed as JSON if possible. Anything else is passed as bytes.
-    """
+    """Decode the payload into the handler's event."""
     if raw:
         return _open_payload(context) if raw == "file" else context.payload
-    payload = context.payload if context._input_file else context._payload
-    if not payload:
-        return None
-    kind = context.content_type
-    if kind != "application/json":
-        kind = kind.partition(";")[0].strip().lower()
-    if kind == "application/json" or kind.endswith("+json"):
-        try:
-            return _decode(str(payload, "utf-8"))
-        except ValueError as err:
-            marked = bytes(payload[:3]).startswith((b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"))
-            cause = "it begins with a byte order mark" if marked else err
-            raise Error("InvalidInput", f"the payload is not valid JSON: {cause}", final=True) from None
-    if not kind or kind == "application/x-www-form-urlencoded":
-        try:
-            return _decode(str(payload, "utf-8"))
-        except ValueError:
-            pass
-    return context.payload
+    return decode_payload(context.payload if context._input_file else context._payload, context.content_type)
 
 
 def _open_payload(context):

@@ -7,7 +7,7 @@ import os
 import sys
 import time
 
-from covey import Error
+from covey import Error, _host
 
 DEFAULT_HANDLER = "main.handler"
 # Conventional directories for vendored dependencies. They are added to sys.path.
@@ -19,6 +19,7 @@ def prepare_process(setup):
     """Apply the function's environment and search path before its code runs."""
     os.environ.update(setup.env)
     os.environ.pop("COVEY_PLUGIN", None)
+    _host.exact = os.environ.pop("COVEY_EXACT_VALUES", None) is not None
     if "TZ" in os.environ:
         time.tzset()
     # The seed is unique to this process but dates from prewarming, so refresh it.

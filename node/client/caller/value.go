@@ -1,0 +1,98 @@
+package caller
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+	"strings"
+	"unicode/utf8"
+)
+
+// The SDK for functions has the same file. The two modules share no code, so that each stays small.
+
+const (
+	typeJSON  = "application/json"
+	typeBytes = "application/octet-stream"
+)
+
+var errNotUTF8 = errors.New("the text is not in UTF-8; send it as bytes")
+
+// encodeValue returns the body and the content type of a typed input or output. Only a []byte is not JSON.
+func encodeValue(value any) (body []byte, contentType string, err error) {
+	if data, ok := value.([]byte); ok {
+		return data, typeBytes, nil
+	}
+	if text, ok := value.(string); ok && !utf8.ValidString(text) {
+		return nil, "", errNotUTF8
+	}
+	body, err = json.Marshal(value)
+	return body, typeJSON, err
+}
+
+// decodeValue decodes a body into the value that to points to. Text fits a string, bytes fit a []byte, and both fit
+// an any. For all other types, the body must be JSON. An empty one then leaves the value as it is.
+func decodeValue(body []byte, contentType string, to any) error {
+	mediaType, _, _ := strings.Cut(strings.ToLower(contentType), ";")
+	target := reflect.ValueOf(to).Elem()
+	isAny := target.Type() == reflect.TypeFor[any]()
+	switch {
+	case mediaType == "text/plain" && (isAny || target.Kind() == reflect.String):
+		if !utf8.Valid(body) {
+			return errNotUTF8
+		}
+		text, _ := json.Marshal(string(body)) // as JSON, it also reaches the type's own UnmarshalText
+		return json.Unmarshal(text, to)
+	case mediaType == typeBytes && (isAny || target.Type() == reflect.TypeFor[[]byte]()):
+		target.Set(reflect.ValueOf(append([]byte{}, body...))) // the body may be valid only during the call
+		return nil
+	case len(body) == 0:
+		return nil
+	}
+	return unmarshal(body, to)
+}
+
+// unmarshal is [json.Unmarshal], but skips a byte order mark, and fails instead of rounding an integer that goes into an any.
+func unmarshal(body []byte, to any) error {
+	body = bytes.TrimPrefix(body, []byte("\uFEFF"))
+	if err := json.Unmarshal(body, to); err != nil {
+		return err
+	}
+	if len(longIntegers(body)) == 0 {
+		return nil
+	}
+	// Decode again without float64, and compare the integers of the two values.
+	exact := reflect.New(reflect.TypeOf(to).Elem()).Interface()
+	decoder := json.NewDecoder(bytes.NewReader(body))
+	decoder.UseNumber()
+	if err := decoder.Decode(exact); err != nil {
+		return err
+	}
+	sent, _ := json.Marshal(exact) // a type that cannot be encoded has nothing to compare
+	got, _ := json.Marshal(to)
+	kept := longIntegers(got)
+	for integer := range longIntegers(sent) {
+		if !kept[integer] {
+			return fmt.Errorf("a float64 would round the integer %s; decode it into an integer type or a json.Number", integer)
+		}
+	}
+	return nil
+}
+
+// longIntegers returns the integers in JSON that have as many digits as 2^53, or more.
+func longIntegers(text []byte) map[string]bool {
+	const digits = 16
+	var found map[string]bool
+	separates := func(r rune) bool { return !strings.ContainsRune("0123456789.eE\"", r) }
+	for token := range bytes.FieldsFuncSeq(text, separates) {
+		if len(token) < digits || bytes.ContainsAny(token, `.eE"`) {
+			continue
+		}
+		if found == nil {
+			found = map[string]bool{}
+		}
+		found[string(token)] = true
+	}
+	return found
+}
