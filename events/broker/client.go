@@ -83,6 +83,7 @@ func (c *Client) send(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome
 		return nil, fmt.Errorf("%w: only the leader may feed or trim", events.ErrInvalid)
 	}
 	events.AddCause(ctx, txn)
+	c.adaptSettles(ctx, txn.GetSettles())
 	if err := c.adaptToCluster(ctx, txn); err != nil {
 		return nil, err
 	}

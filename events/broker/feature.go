@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -93,4 +94,21 @@ func (c *Client) adaptToCluster(ctx context.Context, txn *eventspb.Txn) error {
 		}
 	}
 	return nil
+}
+
+// adaptSettles clears Settle.postponed unless the cluster confirms that all nodes know it. A run that goes uncounted
+// is better than a settlement that fails, or that waits for the control group until its lease expires.
+func (c *Client) adaptSettles(ctx context.Context, settles []*eventspb.Settle) {
+	if !slices.ContainsFunc(settles, (*eventspb.Settle).GetPostponed) {
+		return
+	}
+	const patience = 2 * time.Second
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	if c.finder.broker.cfg.RequireFeatures(ctx, feature.Used(&eventspb.Settle{Postponed: true})) == nil {
+		return
+	}
+	for _, s := range settles {
+		s.Postponed = false
+	}
 }

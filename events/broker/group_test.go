@@ -271,3 +271,15 @@ func TestAppendGoesWithoutWhatOlderNodesLack(t *testing.T) {
 		}
 	}
 }
+
+func TestSettlementGoesWithoutItsCountUnlessAllNodesKnowThat(t *testing.T) {
+	t.Parallel()
+	for refusal, want := range map[error]bool{nil: true, errdefs.ErrConflict: false, errdefs.ErrNoQuorum: false} {
+		c := &Client{finder: &finder{broker: &Broker{cfg: Config{RequireFeatures: func(context.Context, []string) error { return refusal }}}}}
+		s := &eventspb.Settle{Postponed: true}
+		c.adaptSettles(t.Context(), []*eventspb.Settle{s})
+		if s.GetPostponed() != want {
+			t.Errorf("with the answer %v, the settlement is %v", refusal, s)
+		}
+	}
+}

@@ -42,6 +42,8 @@ func (b *batch) request(indexes ...int) (*plugins.Call, error) {
 		req.Event.Exclusive = req.Event.Exclusive || d.GetLease().GetExclusive()
 		req.Depth = max(req.Depth, depthOf(d.GetMessage()))
 		req.Event.Earlier = max(req.Event.Earlier, d.GetLease().GetAttempt()-1)
+		req.Postponements = max(req.Postponements, d.GetPostponements())
+		req.LastAttempt = req.LastAttempt || b.retryOf(d.GetMessage()).IsLast(d)
 		if d.GetMessage().GetGroup() != req.Group { // the work of several groups is that of none
 			req.Group = ""
 		}

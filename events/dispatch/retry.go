@@ -23,6 +23,9 @@ func (r Retry) mayRetry(t *eventspb.Delivery, o *outcome) bool {
 	return r.postpones(o) || r.allows(attemptOf(t), crashes)
 }
 
+// IsLast reports whether a delivery is the last attempt, so that an error from its handler ends the message.
+func (r Retry) IsLast(t *eventspb.Delivery) bool { return !r.allows(attemptOf(t), t.GetCrashes()) }
+
 // ageMs returns a message's age, without the waits that do not count towards MaxAge.
 func (r Retry) ageMs(t *eventspb.Delivery) int64 {
 	if r.FreeWaits {
@@ -54,6 +57,7 @@ func (r Retry) schedule(s *eventspb.Settle, t *eventspb.Delivery, o *outcome, ag
 	splits := o.shared && r.MaxAge > 0 && age+o.after > r.MaxAge
 	if r.postpones(o) && !splits {
 		s.Verdict = eventspb.Verdict_VERDICT_RELEASE
+		s.Postponed = true
 		delay = max(o.after, minRequestedDelay)
 	}
 	s.DelayMs = delay.Milliseconds()

@@ -174,6 +174,9 @@ func (w *worker) call(ctx context.Context, h *durablepb.Execution, op *durablepb
 	if err := w.checkRoom(ctx, w.ref.App, 0); err != nil { // for the result
 		return err
 	}
+	retry := w.cfg.Retry(v.Key.FunctionKey())
+	call.Postponements = w.task.GetPostponements()
+	call.LastAttempt = retry == nil || retry.IsLast(w.task.Delivery)
 	r, err := w.deliver(ctx, call)
 	_, unknown := errors.AsType[*plugins.UnknownOutcomeError](r.failure)
 	_, broken := errors.AsType[*plugins.StartError](r.failure)
@@ -189,7 +192,7 @@ func (w *worker) call(ctx context.Context, h *durablepb.Execution, op *durablepb
 	case w.calling.Err() != nil, (unknown || broken) && lease.GetAttempt() < chainAttempts:
 		return w.settle(ctx, settlement(lease, eventspb.Verdict_VERDICT_RETRY, backoff.Exponential(time.Second, time.Minute, int(lease.GetAttempt())-1), r.failure.Error()))
 	}
-	if retry := w.cfg.Retry(v.Key.FunctionKey()); retry != nil {
+	if retry != nil {
 		if again := retry.After(w.task.Delivery, r.failure); again != nil {
 			again.FailedOn = r.node
 			return w.settle(ctx, again)

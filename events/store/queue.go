@@ -100,6 +100,9 @@ func (w *writeTxn) settle(s *eventspb.Settle, c leasedMessage) {
 		}
 		w.postpone(q.GetWaiting(), seq, h, msg, s.GetDelayMs())
 	case eventspb.Verdict_VERDICT_RELEASE:
+		if s.GetPostponed() {
+			h.Postponements++
+		}
 		h.Reason = cmp.Or(s.GetReason(), h.GetReason())
 		h.FailedOn = cmp.Or(s.GetFailedOn(), h.GetFailedOn())
 		w.postpone(q.GetWaiting(), seq, h, msg, s.GetDelayMs())
@@ -206,6 +209,7 @@ func (w *writeTxn) redrive(r *eventspb.Redrive, out *eventspb.Outcome) {
 		h.Attempt = 1
 		h.Lost = 0
 		h.Crashes = 0
+		h.Postponements = 0
 		h.WaitedMs = 0
 		h.Reason = ""
 		h.AcceptedMs = w.state.GetClockMs()

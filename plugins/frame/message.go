@@ -31,6 +31,10 @@ type Invoke struct {
 	LargeOutput bool
 	// InputFile, if set, replaces the body. It is the path of a read-only file, which exists until the call ends.
 	InputFile string
+	// Postponements is how often the call has run before and asked for a delay that used no attempt.
+	Postponements uint32
+	// LastAttempt means that an error from the handler is not retried, unless it asks for such a delay.
+	LastAttempt bool
 }
 
 var _ Appender = (*Invoke)(nil)
@@ -48,10 +52,14 @@ func (m *Invoke) AppendTo(b []byte) []byte {
 	b = AppendString(b, m.Trace)
 	b = AppendUint(b, uint64(m.Depth))
 	b = AppendAttributes(b, m.Attributes)
-	if !m.LargeOutput && m.InputFile == "" {
-		return b
+	hasRuns := m.Postponements > 0 || m.LastAttempt
+	if m.LargeOutput || m.InputFile != "" || hasRuns {
+		b = AppendString(appendBool(b, m.LargeOutput), m.InputFile)
 	}
-	return AppendString(appendBool(b, m.LargeOutput), m.InputFile)
+	if hasRuns {
+		b = appendBool(AppendUint(b, uint64(m.Postponements)), m.LastAttempt)
+	}
+	return b
 }
 
 // Parse decodes head into m. The strings do not share memory with head.
@@ -75,6 +83,8 @@ func (m *Invoke) ParseFrom(d *Decoder) error {
 	m.Attributes = d.Attributes()
 	m.LargeOutput = d.Uint() != 0
 	m.InputFile = d.String()
+	m.Postponements = d.uint32()
+	m.LastAttempt = d.Uint() != 0
 	return d.Err()
 }
 

@@ -45,6 +45,11 @@ type Invocation struct {
 	// Attempt starts at 1. If it is higher, an earlier attempt may have had side
 	// effects.
 	Attempt int
+	// Runs is how often the call has run, including this time. Unlike Attempt, it also counts the runs that ended with [RetryAfter].
+	// It is 0 in WebAssembly.
+	Runs int
+	// LastAttempt means that Covey will not retry an ordinary error from this run. It is false in WebAssembly.
+	LastAttempt bool
 	// App, Function and Version identify the running function.
 	App, Function string
 	Version       uint64
@@ -122,6 +127,8 @@ func NewContext(parent context.Context, i Invocation) context.Context {
 func (i *Invocation) fill(head *frame.Invoke) {
 	i.RequestID = head.RequestID
 	i.Attempt = int(head.Attempt)
+	i.Runs = int(head.Attempt + head.Postponements)
+	i.LastAttempt = head.LastAttempt
 	i.App = head.App
 	i.Function = head.Function
 	i.Version = head.Version

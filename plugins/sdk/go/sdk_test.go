@@ -51,10 +51,14 @@ func TestSDKHasNoHeavyDependencies(t *testing.T) {
 
 func TestInvocationFromContext(t *testing.T) {
 	t.Parallel()
-	want := Invocation{RequestID: "r", App: "a", Function: "f", Version: 3, Attempt: 2, Attributes: map[string]string{"k": "v"}}
+	want := Invocation{RequestID: "r", App: "a", Function: "f", Version: 3, Attempt: 2, Runs: 5, LastAttempt: true, Attributes: map[string]string{"k": "v"}}
 	var got Invocation
-	head := frame.Invoke{RequestID: "r", App: "a", Function: "f", Version: 3, Attempt: 2, Attributes: frame.Attributes{{Name: "k", Value: "v"}}}
-	got.fill(&head)
+	head := frame.Invoke{RequestID: "r", App: "a", Function: "f", Version: 3, Attempt: 2, Postponements: 3, LastAttempt: true, Attributes: frame.Attributes{{Name: "k", Value: "v"}}}
+	var parsed frame.Invoke
+	if err := parsed.Parse(head.AppendTo(nil)); err != nil {
+		t.Fatal(err)
+	}
+	got.fill(&parsed)
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}

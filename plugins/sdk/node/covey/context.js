@@ -19,6 +19,8 @@ class Context {
 	constructor(fields = {}) {
 		this.requestId = fields.requestId ?? '';
 		this.attempt = fields.attempt ?? 1;
+		this.runs = fields.runs ?? this.attempt;
+		this.lastAttempt = fields.lastAttempt ?? false;
 		this.app = fields.app ?? '';
 		this.function = fields.function ?? '';
 		this.version = fields.version ?? 0;

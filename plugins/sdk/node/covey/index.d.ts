@@ -41,6 +41,10 @@ export class Context {
 	readonly requestId: string;
 	/** Starts at 1. If it is higher, an earlier attempt may have had side effects. */
 	readonly attempt: number;
+	/** How often the call has run, including this time. Unlike attempt, it also counts the runs that asked for retryAfterMs. */
+	readonly runs: number;
+	/** Covey will not retry an ordinary error from this run. */
+	readonly lastAttempt: boolean;
 	readonly app: string;
 	readonly function: string;
 	readonly version: number;

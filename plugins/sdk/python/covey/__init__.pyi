@@ -75,6 +75,8 @@ class _Conditions(TypedDict, total=False):
 class Context:
     request_id: str
     attempt: int
+    runs: int
+    last_attempt: bool
     app: str
     function: str
     version: int
@@ -88,6 +90,8 @@ class Context:
         request_id: str = "",
         *,
         attempt: int = 1,
+        runs: int | None = None,
+        last_attempt: bool = False,
         app: str = "default",
         function: str = "",
         version: int = 0,

@@ -43,8 +43,10 @@ class Context:
         "content_type",
         "depth",
         "function",
+        "last_attempt",
         "node",
         "request_id",
+        "runs",
         "trace",
         "version",
         "_deadline",
@@ -65,6 +67,8 @@ class Context:
         request_id="",
         *,
         attempt=1,
+        runs: "int | None" = None,
+        last_attempt: bool = False,
         app="default",
         function="",
         version=0,
@@ -81,6 +85,10 @@ class Context:
         """The same for every attempt of a call."""
         self.attempt = attempt
         """Starts at 1. If it is higher, an earlier attempt may have had side effects."""
+        self.runs = attempt if runs is None else runs
+        """How often the call has run, including this time. Unlike attempt, it also counts the runs that asked for retry_after."""
+        self.last_attempt = last_attempt
+        """True if Covey will not retry an ordinary error from this run."""
         self.app = app
         self.function = function
         self.version = version

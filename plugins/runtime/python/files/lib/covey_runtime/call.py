@@ -25,7 +25,7 @@ def _parse_rest(data):
     """Decode the fields after the deadline, which consecutive calls usually share."""
     d = wire.Decoder(data)
     call = d.string(), d.string(), d.uint(), d.string(), d.string(), d.string(), min(d.uint(), 255), d.attributes()
-    return call, d.uint() != 0, d.string()
+    return call, d.uint() != 0, d.string(), d.uint(), d.uint() != 0
 
 
 def parse_context(head, body):
@@ -36,7 +36,8 @@ def parse_context(head, body):
     c.attempt = d.uint32()
     remaining = d.duration()
     c._deadline = time.monotonic() + remaining if remaining else None
-    call, c._large_output, c._input_file = _parse_rest(d.rest())
+    call, c._large_output, c._input_file, postponements, c.last_attempt = _parse_rest(d.rest())
+    c.runs = c.attempt + postponements
     c.app, c.function, c.version, c.node, c.content_type, c.trace, c.depth, attributes = call
     c.attributes = dict(attributes)
     c._payload = body
