@@ -143,3 +143,68 @@ functions:
 		}
 	}
 }
+
+func TestIntegrationDjangoWorksInDurableFunctionsAndForks(t *testing.T) {
+	testenv.Slow(t)
+	testenv.Root(t)
+	t.Parallel()
+	packages := testenv.Dependency(t, "web-python") + ":" + testenv.Dependency(t, "durable-python")
+	c := newCluster(t, 1)
+	dir := testenv.Tree(t, map[string]string{
+		"settings.py": `DATABASES = {"default": {"ENGINE": "pooled", "NAME": "/tmp/unused"}}
+LOGGING = {"version": 1}`,
+		// This backend has what matters of a pool: it lends connections, and belongs to the process that opened it.
+		"pooled/__init__.py": "",
+		"pooled/base.py": `import os
+from django.db.backends.sqlite3 import base
+lent, owner = [], []
+class DatabaseWrapper(base.DatabaseWrapper):
+    def get_new_connection(self, params):
+        owner[:] = owner or [os.getpid()]
+        assert owner == [os.getpid()], "the pool is that of another process"
+        lent.append(self)
+        return super().get_new_connection({**params, "database": ":memory:"})
+    def _close(self):
+        lent.remove(self)
+        super()._close()
+    def close_pool(self):
+        owner.clear()`,
+		"tasks.py": `import logging
+log = logging.getLogger(__name__)
+def query(*_):
+    from django.db import connection
+    from pooled.base import lent
+    with connection.cursor() as cursor:
+        cursor.execute("select 1")
+    return [len(lent), log.disabled]`,
+		"flow.py": `from aws_durable_execution_sdk_python import durable_execution
+from tasks import query
+@durable_execution
+def handler(event, context):
+    context.step(query)
+    context.parallel([lambda branch: branch.step(query), query]).throw_if_error()
+    return query()`,
+		"forked.py": `import django
+django.setup()
+from tasks import query
+query()`,
+		"covey.yaml": `app: default
+defaults: {runtime: python, timeout: 1m, startTimeout: 2m, memory: 512MiB, maxInstances: 1, env: {DJANGO_SETTINGS_MODULE: settings, PYTHONPATH: "` + packages + `"}}
+functions:
+  late: {handler: tasks.query}
+  flow: {handler: flow.handler, durable: true}
+  forked: {handler: forked.query, preload: true}`,
+	})
+	c.covey("deploy", "--yes", dir, "--data-dir", c.nodes[0].dir)
+	for _, function := range []string{"late", "flow", "forked"} {
+		for range 3 {
+			reply, err := c.client().Invoke(t.Context(), &client.Call{Function: function, Body: []byte("{}")})
+			if err != nil {
+				t.Fatalf("%s: %v", function, err)
+			}
+			if got := strings.ReplaceAll(string(reply.Body), " ", ""); got != "[1,false]" {
+				t.Errorf("%s: got %s, want one open connection and an enabled logger", function, got)
+			}
+		}
+	}
+}

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import functools
 import logging
 import os
 import re
 import sys
-from collections.abc import Awaitable
-from typing import TypeVar
+from collections.abc import Awaitable, Callable
+from typing import Any, TypeVar
 
 T = TypeVar("T")
 
@@ -43,7 +44,13 @@ def _set_up(code: str) -> bool:
     if not name:
         return False
     os.environ[_VARIABLE] = name
-    django.setup()
+    # By default, LOGGING disables the loggers that exist. In Django's own order, the function's loggers would come later.
+    enabled = [log for log in logging.root.manager.loggerDict.values() if isinstance(log, logging.Logger) and not log.disabled]
+    try:
+        django.setup()
+    finally:
+        for log in enabled:
+            log.disabled = False
     return True
 
 
@@ -64,6 +71,54 @@ def release_connections(*, even_good: bool = False) -> None:
             db.connections.close_all() if even_good else db.close_old_connections()
     except Exception:  # The call's own outcome matters more.
         logging.getLogger("covey").exception("a database connection could not be closed")
+
+
+def close_before_fork() -> None:
+    """Close the connections and the pools that the import has opened. A pool needs its threads, which a fork lacks."""
+    release_connections(even_good=True)
+    if sys.modules["django"].VERSION >= (5, 1) and sys.modules["django.conf"].settings.configured:
+        for connection in sys.modules["django.db"].connections.all(initialized_only=True):
+            if hasattr(connection, "close_pool"):
+                connection.close_pool()
+
+
+def release_on_durable_threads() -> None:
+    """Release connections on the threads of AWS's durable execution SDK, which runs the handler and each branch on a thread of its own."""
+    from concurrent.futures import Future, ThreadPoolExecutor
+
+    class Pool(ThreadPoolExecutor):
+        def submit(self, work: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
+            # The thread ends with the invocation, so even a good connection is of no further use.
+            return super().submit(_then(work, functools.partial(release_connections, even_good=True)), *args, **kwargs)
+
+    sdk = "aws_durable_execution_sdk_python."
+    for name in ("execution", "concurrency.executor"):
+        module: Any = sys.modules.get(sdk + name)
+        if getattr(module, "ThreadPoolExecutor", None) is ThreadPoolExecutor:
+            module.ThreadPoolExecutor = Pool
+    for name, executor_name in (("operation.step", "StepOperationExecutor"), ("operation.wait_for_condition", "WaitForConditionOperationExecutor")):
+        executor = getattr(sys.modules.get(sdk + name), executor_name, None)
+        if executor is not None and hasattr(executor, "process"):
+            executor.process = _then(executor.process, _release_after_step)
+
+
+def _then(work: Callable[..., T], release: Callable[[], None]) -> Callable[..., T]:
+    def run(*args: Any, **kwargs: Any) -> T:
+        try:
+            return work(*args, **kwargs)
+        finally:
+            if "django.db" in sys.modules:
+                release()
+
+    return run
+
+
+def _release_after_step() -> None:
+    """Do what the end of a call does, unless a transaction spans the step."""
+    if sys.modules["django.conf"].settings.configured:
+        connections = sys.modules["django.db"].connections
+        if not any(connection.in_atomic_block for connection in connections.all()):
+            release_connections()
 
 
 async def with_own_connections(work: Awaitable[T]) -> T:

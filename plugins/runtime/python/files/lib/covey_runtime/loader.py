@@ -64,6 +64,8 @@ def load(setup):
     module = _import(module_name, setup.code)
     if "COVEY_DURABLE" in os.environ:
         importlib.import_module("covey._hold").install()
+        if "django" in sys.modules:
+            _django().release_on_durable_threads()
     try:
         handler = getattr(module, function)
     except AttributeError:

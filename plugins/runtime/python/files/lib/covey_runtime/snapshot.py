@@ -40,6 +40,10 @@ class _Snapshot:
             raise covey.Error("BadHandler", advice)
         self._handler = handler
         _run_hooks(reversed(_hooks("get_before_snapshot")), "Runtime.BeforeSnapshotError")
+        if "django.db" in sys.modules:
+            from .django_support import close_before_fork
+
+            close_before_fork()
         self._loops = inherited.EventLoops()
         self._descriptors.check({*instance.descriptors(), *instance.first.files, *self._loops.descriptors()})
         self._directories = inherited.TemporaryDirectories()
