@@ -27,6 +27,9 @@ const awsModules = `client-apigatewaymanagementapi client-cloudwatch client-clou
 client-kinesis client-kms client-lambda client-s3 client-scheduler client-secrets-manager client-ses client-sesv2 client-sfn client-sns client-sqs
 client-ssm client-sts credential-providers lib-dynamodb lib-storage s3-presigned-post s3-request-presigner util-dynamodb`
 
+// The runtimes reach into AWS's SDKs for durable functions, so these are the major versions that scripts/install-test-deps installs.
+const durableNodeMajor, durablePythonMajor = "2", "3"
+
 // Java stands for AWS's runtime interface client for Java, which replaces Covey's own.
 const Java = "java"
 
@@ -42,7 +45,7 @@ type SDKOptions struct {
 // AWSSDK installs AWS's SDKs and returns the path of a zip that is laid out like a Lambda
 // layer. The zip is in the user's cache, which reuses it until the end of the month.
 func AWSSDK(ctx context.Context, opts SDKOptions) (string, error) {
-	modules := map[string]string{"aws-sdk": "2", "@aws/durable-execution-sdk-js": "latest"}
+	modules := map[string]string{"aws-sdk": "2", "@aws/durable-execution-sdk-js": durableNodeMajor}
 	for name := range strings.FieldsSeq(awsModules) {
 		modules["@aws-sdk/"+name] = "3"
 	}
@@ -94,10 +97,13 @@ func pythonSDKs(version string, extra []string) []string {
 	var minor int
 	_, _ = fmt.Sscanf(version, "3.%d", &minor) // it stays 0 for any other text
 	pinned := slices.ContainsFunc(extra, func(requirement string) bool { return strings.HasPrefix(requirement, "boto") })
-	if minor < 11 || pinned {
+	chosen := slices.ContainsFunc(extra, func(requirement string) bool {
+		return strings.HasPrefix(strings.ReplaceAll(requirement, "_", "-"), "aws-durable-execution-sdk-python")
+	})
+	if minor < 11 || pinned || chosen {
 		return append([]string{"boto3"}, extra...)
 	}
-	return append([]string{"boto3", "aws-durable-execution-sdk-python"}, extra...)
+	return append([]string{"boto3", "aws-durable-execution-sdk-python==" + durablePythonMajor + ".*"}, extra...)
 }
 
 // SDKPackages validates a zip of SDKs, and lists AWS's packages in it as "NAME VERSION".

@@ -62,3 +62,44 @@ func TestIntegrationAnSDKThatWantsAnotherClientGetsThePlainEvent(t *testing.T) {
 		}
 	}
 }
+
+func TestIntegrationTheSDKCanPauseThroughCoveysClient(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	requests := make(chan string, 3) // the client may try three times
+	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		requests <- r.Method + " " + r.URL.EscapedPath() + " " + string(body)
+		w.WriteHeader(http.StatusAccepted)
+	}))
+	defer api.Close()
+	i := startDurable(t, api.URL, nil, `exports.handler = ({ durableExecutionClient, DurableExecutionArn }) => durableExecutionClient.pauseExecution({ DurableExecutionArn, Reason: 'why' })`)
+	if _, _, err := i.invoke(t, plugins.Call{Body: []byte(durableEvent)}); err != nil {
+		t.Fatal(err)
+	}
+	if got := <-requests; got != `POST /2025-12-01/durable-executions/a%3Ab%2Fc/pause {"Reason":"why"}` {
+		t.Errorf("the API got %s", got)
+	}
+}
+
+func TestIntegrationAHoldStopsNewOperationsUnderEitherNameOfTheirMethod(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	i := startDurable(t, "http://unused.invalid", nil, `exports.handler = () => {
+	const operations = {};
+	operations['covey-hold'] = { SubType: 'CoveyHold' };
+	const sdk = {
+		withDurableModeManagement(work) { return work(); },
+		step() { return this.withDurableModeManagement(() => operations.next); },
+		stepInternal() { return this.withDurableModeManagement(() => operations.next); },
+		waitForCondition() { return this.withDurableModeManagement(() => operations.next); },
+		waitForConditionInternal() { return this.withDurableModeManagement(() => operations.next); },
+		waitInternal() { return this.withDurableModeManagement(() => operations.next); },
+	};
+	return Object.keys(sdk).slice(1).filter((name) => sdk[name]()?.Status === 'PENDING').join();
+}`)
+	const want = "step,stepInternal,waitForCondition,waitForConditionInternal"
+	if _, body, err := i.invoke(t, plugins.Call{Body: []byte(durableEvent)}); err != nil || string(body) != want {
+		t.Errorf("held %s, %v; want %s", body, err, want)
+	}
+}

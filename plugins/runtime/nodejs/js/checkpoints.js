@@ -101,6 +101,11 @@ class Client {
 		const reply = await callLambda(this.endpoint, 'GET', `${encodeURIComponent(arn)}/state`, query, Buffer.alloc(0));
 		return convertTimes(JSON.parse(reply.toString()));
 	}
+
+	/** @type {(request: Fields) => Promise<void>} */
+	async pauseExecution({ DurableExecutionArn: arn, ...request }) {
+		await callLambda(this.endpoint, 'POST', `${encodeURIComponent(arn)}/pause`, {}, Buffer.from(JSON.stringify(request)));
+	}
 }
 
 /**
@@ -149,7 +154,7 @@ async function exchange(url, method, headers, body) {
 		request(url, { method, headers, agent: false, signal: AbortSignal.timeout(timeoutMs) }, resolve).on('error', reject).end(body);
 	});
 	const reply = Buffer.concat(await response.toArray());
-	if (response.statusCode === 200) {
+	if (response.statusCode === 200 || response.statusCode === 202) {
 		return reply;
 	}
 	const name = response.headers['x-amzn-errortype'];

@@ -10,18 +10,18 @@ const wrapper = 'withDurableModeManagement';
 // A step that the history lacks seems to wait for a retry. Without a Type, it fits any name.
 // Any other operation would skip its checkpoint if it seemed to exist.
 const unknown = new Proxy({}, {
-	get: (plain, id) => plain[id] ?? (['step', 'stepInternal', 'waitForCondition'].includes(askingMethod())
+	get: (plain, id) => plain[id] ?? (['step', 'waitForCondition'].includes(askingMethod())
 		? { Status: 'PENDING', StepDetails: { NextAttemptTimestamp: new Date(Date.now() + dayMs) } } : undefined),
 });
 
-// askingMethod returns the method of the SDK that is making an operation, if any.
+// askingMethod returns the method of the SDK that is making an operation, if any. Newer SDKs move a method's body into NAMEInternal.
 function askingMethod() {
 	const { prepareStackTrace, stackTraceLimit } = Error;
 	Error.prepareStackTrace = (_, frames) => frames.map((frame) => frame.getFunctionName());
 	Error.stackTraceLimit = 20;
 	const names = new Error().stack;
 	Object.assign(Error, { prepareStackTrace, stackTraceLimit });
-	return names.find((name, i) => name !== wrapper && names[i - 1] === wrapper);
+	return names.find((name, i) => name !== wrapper && names[i - 1] === wrapper)?.replace(/Internal$/, '');
 }
 
 // refuseCondition keeps waitForCondition from taking an operation of another kind for its own.
