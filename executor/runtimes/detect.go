@@ -19,6 +19,7 @@ import (
 
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/filetree"
+	"github.com/covey-dev/covey/internal/language"
 	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/plugins/runtime/interpreter"
 )
@@ -103,11 +104,15 @@ func (d Detected) Names() (names []string) {
 
 // Versions returns, by runtime, the part of each interpreter's version that native
 // packages depend on: "3.11" for Python 3.11.2, and "20" for Node.js v20.1.0.
+// It adds Python's whole version as [language.PythonRelease].
 func (d Detected) Versions() map[string]string {
 	versions := map[string]string{}
 	for _, rt := range d.Runtimes {
 		if v := regexp.MustCompile(`^(v|\d+\.)\d+`).FindString(rt.Version); v != "" {
 			versions[rt.Name] = strings.TrimPrefix(v, "v")
+		}
+		if rt.Name == language.Python && regexp.MustCompile(`^\d+\.\d+\.\d+$`).MatchString(rt.Version) {
+			versions[language.PythonRelease] = rt.Version
 		}
 	}
 	return versions

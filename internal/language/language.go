@@ -115,6 +115,9 @@ type Runtime struct {
 	Variant string
 }
 
+// PythonRelease is the key of Python's whole version, such as "3.11.2", among the versions that a node reports.
+const PythonRelease = "python.release"
+
 // Parse reads the name of a runtime. It also accepts versions that are not Current.
 func Parse(name string) (Runtime, error) {
 	if parts := nameSyntax.FindStringSubmatch(name); parts != nil {

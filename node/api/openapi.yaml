@@ -6672,7 +6672,7 @@ components:
         os: {type: string}
         versions:
           additionalProperties: {type: string}
-          description: '`versions` holds the interpreters'' versions by runtime, such as "3.11" for "python" and "20" for "nodejs".'
+          description: '`versions` holds the interpreters'' versions by runtime, such as "3.11" for "python" and "20" for "nodejs". "python.release" has Python''s whole version, such as "3.11.2".'
           type: object
       required: [os, arch, nodes]
       type: object

@@ -141,6 +141,27 @@ func TestIntegrationPipInstallsForANewerPython(t *testing.T) {
 	}
 }
 
+func TestIntegrationConditionsAreEvaluatedForTheNodes(t *testing.T) {
+	testenv.Slow(t)
+	testenv.Program(t, "/usr/bin/python3", "-c", "import pip")
+	wheels := t.TempDir()
+	writeWheel(t, wheels, "1.0", "py3-none-any")
+	for tool, path := range map[string]string{"pip": "/usr/bin", "uv": testenv.Dependency(t, "uv") + "/bin:/usr/bin"} {
+		t.Run(tool, func(t *testing.T) {
+			isolate(t, path)
+			requirement := "quail; python_full_version > '3.11.90' and platform_machine == 'aarch64'"
+			dir := testenv.Tree(t, map[string]string{"main.py": "", "requirements.txt": "--no-index\n--find-links " + wheels + "\n" + requirement})
+			for release, want := range map[string]bool{"3.11.90": false, "3.11.91": true} {
+				node := wire.Platform{OS: "linux", Arch: "arm64", Versions: map[string]string{"python": "3.11", "python.release": release}}
+				packages, err := Install(t.Context(), dir, "python", "", node, t.Output())
+				if err != nil || project.Exists(packages+"/quail") != want {
+					t.Errorf("for %s, the package must be installed: %v; got %v", release, want, err)
+				}
+			}
+		})
+	}
+}
+
 func TestPythonProjectFormats(t *testing.T) {
 	t.Parallel()
 	for want, files := range map[string]map[string]string{

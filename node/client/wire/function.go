@@ -81,7 +81,7 @@ type Platform struct {
 	OS   string `json:"os"`
 	Arch string `json:"arch"`
 	// Versions holds the interpreters' versions by runtime, such as "3.11" for "python" and
-	// "20" for "nodejs".
+	// "20" for "nodejs". "python.release" has Python's whole version, such as "3.11.2".
 	Versions map[string]string `json:"versions,omitempty"`
 	// Managed is true if they can run managed runtimes.
 	Managed bool `json:"managed,omitempty"`
