@@ -36,6 +36,7 @@ type Group struct {
 	addresses     *addresses
 	transport     *transport
 	raft          *raft.Raft
+	transfers     transferWatch
 
 	proposals chan struct{} // semaphore for client proposals
 	system    chan struct{} // semaphore for system proposals

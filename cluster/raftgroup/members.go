@@ -233,10 +233,12 @@ func (g *Group) transfer(ctx context.Context, to NodeID) error {
 	}
 	return g.await(ctx, g.system, unchanged, func() error {
 		g.transport.transferTerm.Store(g.raft.CurrentTerm())
-		if to == "" {
-			return g.raft.LeadershipTransfer().Error()
-		}
-		addr, _ := g.addresses.lookup(to)
-		return g.raft.LeadershipTransferToServer(raft.ServerID(to), raft.ServerAddress(addr)).Error()
+		return g.transfers.run(func() error {
+			if to == "" {
+				return g.raft.LeadershipTransfer().Error()
+			}
+			addr, _ := g.addresses.lookup(to)
+			return g.raft.LeadershipTransferToServer(raft.ServerID(to), raft.ServerAddress(addr)).Error()
+		})
 	})
 }

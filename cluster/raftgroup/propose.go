@@ -135,6 +135,7 @@ func (g *Group) start(slots chan struct{}, wait func()) error {
 // classify maps a Raft error to ours, based on whether the entry may have been
 // appended.
 func (g *Group) classify(err error) error {
+	g.exitIfTransferIsStuck(err)
 	switch {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
 		return g.notLeader()

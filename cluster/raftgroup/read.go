@@ -121,6 +121,7 @@ func (g *Group) requestAck(id NodeID) {
 
 // classifyRead is like classify for reads, whose outcome is never ambiguous.
 func (g *Group) classifyRead(err error) error {
+	g.exitIfTransferIsStuck(err)
 	switch {
 	case errors.Is(err, raft.ErrRaftShutdown):
 		return ErrClosed
