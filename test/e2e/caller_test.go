@@ -63,13 +63,12 @@ echo '{"errorType": "Zero", "errorMessage": "nothing to double", "final": true}'
 	if n, err := double.Wait(ctx, submit(4, caller.WithDelay(time.Second)).ID); n != 8 || err != nil {
 		t.Errorf("got %d, %v", n, err)
 	}
-	for _, status := range []string{"waiting", "cancelled"} {
-		if again := submit(3, caller.WithDedup("k")); tomorrow.Duplicate || again != (caller.Receipt{ID: tomorrow.ID, Duplicate: true, Status: status}) {
-			t.Errorf("got %+v after %+v, want %s", again, tomorrow, status)
-		}
-		if status == "waiting" {
-			check(t, double.Cancel(ctx, tomorrow.ID))
-		}
+	if again := submit(3, caller.WithDedup("k")); tomorrow.Duplicate || again != (caller.Receipt{ID: tomorrow.ID, Duplicate: true, Status: "waiting"}) {
+		t.Errorf("got %+v after %+v", again, tomorrow)
+	}
+	check(t, double.Cancel(ctx, tomorrow.ID))
+	if again := submit(3, caller.WithDedup("k")); again.Duplicate || again.ID == tomorrow.ID {
+		t.Errorf("got %+v, although the cancellation has freed the key", again)
 	}
 	if _, err := double.Wait(ctx, tomorrow.ID); !errors.Is(err, caller.ErrCancelled) {
 		t.Errorf("got %v", err)
