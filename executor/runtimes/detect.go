@@ -111,7 +111,7 @@ func (d Detected) Versions() map[string]string {
 		if v := regexp.MustCompile(`^(v|\d+\.)\d+`).FindString(rt.Version); v != "" {
 			versions[rt.Name] = strings.TrimPrefix(v, "v")
 		}
-		if rt.Name == language.Python && regexp.MustCompile(`^\d+\.\d+\.\d+$`).MatchString(rt.Version) {
+		if runtimeinfo.Of(rt.Name).Language == language.Python && regexp.MustCompile(`^\d+\.\d+\.\d+$`).MatchString(rt.Version) {
 			versions[language.PythonRelease] = rt.Version
 		}
 	}
