@@ -59,7 +59,7 @@ func unmarshal(body []byte, to any) error {
 	if err := json.Unmarshal(body, to); err != nil {
 		return err
 	}
-	if len(longIntegers(body)) == 0 {
+	if !hasLongNumber(body) {
 		return nil
 	}
 	// Decode again without float64, and compare the integers of the two values.
@@ -80,19 +80,32 @@ func unmarshal(body []byte, to any) error {
 	return nil
 }
 
-// longIntegers returns the integers in JSON that have as many digits as 2^53, or more.
+// longDigits is the number of digits of 2^53.
+const longDigits = 16
+
+// hasLongNumber spares most bodies a second decoding.
+func hasLongNumber(text []byte) bool {
+	digits := 0
+	for _, c := range text {
+		digits++
+		if c < '0' || c > '9' {
+			digits = 0
+		}
+		if digits == longDigits {
+			return len(longIntegers(text)) > 0
+		}
+	}
+	return false
+}
+
+// longIntegers returns the integers in JSON that have longDigits or more.
 func longIntegers(text []byte) map[string]bool {
-	const digits = 16
-	var found map[string]bool
+	found := map[string]bool{}
 	separates := func(r rune) bool { return !strings.ContainsRune("0123456789.eE\"", r) }
 	for token := range bytes.FieldsFuncSeq(text, separates) {
-		if len(token) < digits || bytes.ContainsAny(token, `.eE"`) {
-			continue
+		if len(token) >= longDigits && !bytes.ContainsAny(token, `.eE"`) {
+			found[string(token)] = true
 		}
-		if found == nil {
-			found = map[string]bool{}
-		}
-		found[string(token)] = true
 	}
 	return found
 }
