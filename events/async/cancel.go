@@ -95,7 +95,7 @@ func targetOf(s *Status) target { return target{s.stored.GetQueue(), s.Qualifier
 
 // cancelSelected cancels the live calls that match, a page at a time, in an order that starts none of them.
 // The end of a call lets the next one with its key begin, so those with a key go newest first. It also
-// frees a place, so the running ones go last.
+// frees a place, so the running ones go last. A selection that fits one page takes one transaction.
 func (c *Calls) cancelSelected(ctx context.Context, app string, queues []callQueue, sel *Selector, matches func(*Status) bool) (n int, err error) {
 	cancel := func(targets []target) error {
 		for page := range slices.Chunk(targets, MaxList) {
@@ -107,9 +107,8 @@ func (c *Calls) cancelSelected(ctx context.Context, app string, queues []callQue
 		}
 		return nil
 	}
-	var ordered, running []target
+	var independent, ordered, running []target
 	err = c.eachPage(ctx, app, queues, sel, false, func(calls []*Status) error {
-		var independent []target
 		for _, s := range calls {
 			switch {
 			case !matches(s):
@@ -121,11 +120,16 @@ func (c *Calls) cancelSelected(ctx context.Context, app string, queues []callQue
 				independent = append(independent, targetOf(s))
 			}
 		}
-		return cancel(independent)
+		if len(independent) < MaxList {
+			return nil
+		}
+		page := independent
+		independent = nil
+		return cancel(page)
 	})
 	if err == nil {
 		slices.Reverse(ordered)
-		err = cancel(append(ordered, running...))
+		err = cancel(slices.Concat(independent, ordered, running))
 	}
 	if err != nil {
 		return n, fmt.Errorf("cancel calls, after %d of them: %w", n, err)
