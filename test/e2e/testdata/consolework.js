@@ -269,6 +269,7 @@ const scenes = {
 		await act(link('Delete', page.locator('#list tbody tr').last()), /^Delete the message \S+ of queue\/orders/, 'Deleted 1 message.');
 		await act(link('Resume'), 'Resume the trigger shop/packing?', 'is active');
 		await see('h1', /^3 waiting \(3 retrying\)\.$/);
+		await follow(page.getByRole('link', { name: /^waiting/ })); // the page may have opened while they ran
 		await follow(link('only retrying (3)'));
 		await act(link('Retry the queue now'), 'Retry 3 messages of queue/orders in app shop now?', 'Made 3 messages due.');
 		await see('h1', /^3 failed\.$/);
