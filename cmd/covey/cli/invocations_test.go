@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/testenv"
 )
 
 // deployScript deploys a shell script as the function "work", with more settings.
@@ -112,7 +113,11 @@ func TestResultsThatFillAQuotaAreNamedAndCanBeDeleted(t *testing.T) {
 	const remedies = "`covey invocation delete --app shop --status succeeded`.*`resultRetention`"
 	s.await("status", "the results of calls take .*"+remedies)
 	s.want(ExitOK, "app show shop", `queues +0 ?B\n +results +\d{3}.*KiB`)
-	s.want(ExitDenied, "invoke work --async", remedies)
+	// A node checks a write against a measurement that may be a second old, and so may lack the last results.
+	testenv.Poll(t, func() error {
+		_, err := s.try(ExitDenied, "invoke work --async --delay 1h", remedies)
+		return err
+	})
 
 	s.want(ExitUsage, "invocation delete --yes", "select the calls")
 	s.want(ExitUsage, "invocation delete --status succeeded", "delete the results of all succeeded calls of app shop; pass --yes")
