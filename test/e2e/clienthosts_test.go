@@ -26,7 +26,7 @@ const nextRoute = `import { inside } from '../driver.js';
 export const POST = async (request) => Response.json(await inside(await request.json()));
 `
 
-// TestIntegrationClientsWorkInsideHosts runs a part of the conformance suite inside the programs that users put the SDKs into.
+// TestIntegrationClientsWorkInsideHosts runs the conformance suite inside the programs that users put the SDKs into.
 func TestIntegrationClientsWorkInsideHosts(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
@@ -44,13 +44,13 @@ func TestIntegrationClientsWorkInsideHosts(t *testing.T) {
 		"esbuild-esm":       c.bundled("esm", "bundle.mjs"),
 		"next":              c.underNext,
 	}
-	cases := map[string]func(sdkUser){"results": conformResults, "duplicates": conformDuplicates, "tables": conformTables, "at once": conformAtOnce}
 	for name, start := range hosts {
 		t.Run(name, func(t *testing.T) {
 			d := start(t)
-			for title, conform := range cases {
+			for title, conform := range conformanceCases {
 				t.Run(title, func(t *testing.T) { conform(sdkUser{t, d}) })
 			}
+			t.Run("at once", func(t *testing.T) { conformAtOnce(sdkUser{t, d}) })
 		})
 	}
 }

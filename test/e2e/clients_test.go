@@ -15,6 +15,12 @@ import (
 
 const day = 24 * 3600
 
+var conformanceCases = map[string]func(sdkUser){
+	"results": conformResults, "errors": conformErrors, "options": conformOptions, "refusals": conformRefusals, "many": conformMany,
+	"groups": conformGroups, "order": conformOrder, "messages": conformMessages, "tables": conformTables, "buckets": conformBuckets,
+	"duplicates": conformDuplicates, "cancellation": conformCancellation, "inheritance": conformInheritance, "selectors": conformSelectors,
+}
+
 // outsideClients are those that talk to a cluster over HTTP.
 var outsideClients = []string{"go", "python", "python-async", "python-copy", "typescript"}
 
@@ -47,18 +53,13 @@ func TestIntegrationClientsConform(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	c := newClientCluster(t, 1)
-	cases := map[string]func(sdkUser){
-		"results": conformResults, "errors": conformErrors, "options": conformOptions, "refusals": conformRefusals, "many": conformMany,
-		"groups": conformGroups, "order": conformOrder, "messages": conformMessages, "tables": conformTables, "buckets": conformBuckets,
-		"duplicates": conformDuplicates, "cancellation": conformCancellation, "inheritance": conformInheritance, "selectors": conformSelectors,
-	}
 	for _, name := range slices.Concat(outsideClients, []string{"inside-python", "inside-node", "python-fake", "typescript-fake"}) {
 		t.Run(name, func(t *testing.T) {
 			d := insideDriver(c.client(), name)
 			if !strings.HasPrefix(name, "inside-") {
 				d = c.start(t, name, c.at()...)
 			}
-			for title, conform := range cases {
+			for title, conform := range conformanceCases {
 				t.Run(title, func(t *testing.T) { conform(sdkUser{t, d}) })
 			}
 		})
