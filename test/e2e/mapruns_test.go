@@ -94,8 +94,15 @@ func TestMapBetweenBuckets(t *testing.T) {
 }
 
 const mapScript = `
-import covey, pathlib, sys
+import covey, os, pathlib, sys
 
+address = os.environ.pop("COVEY_ADDR")
+try:
+    sys.exit(f"without an address, it has returned {list(covey.map('square', [2]))}")
+except covey.Error as e:
+    assert e.type == "NotConfigured", e
+assert list(covey.map("square", [2], flags=["--addr", address])) == [4]
+os.environ["COVEY_ADDR"] = address
 assert list(covey.map("square", range(50))) == [n * n for n in range(50)]
 assert sum(covey.map("square", (n for n in range(1000)), batch=32, progress=True)) == 332833500
 assert list(covey.map("square", pathlib.Path("inputs"))) == [9]

@@ -11,13 +11,15 @@ import threading
 
 from ._errors import Error
 from ._host import plain
+from ._settings import NO_CLUSTER, NotConfigured
 
 
 def map(name, inputs, *, batch=None, resume=None, retry=None, return_exceptions=False, progress=None, flags=()):
     """Calls a function for each input across a cluster, and yields the results in the order of the inputs.
 
-    It is for scripts and notebooks, and needs the command `covey` on the PATH, or in the variable COVEY_BIN. That
-    finds the cluster as usual. The run begins with the iteration, and closing the generator cancels its calls.
+    It is for scripts and notebooks, and needs the command `covey` on the PATH, or in the variable COVEY_BIN.
+    The flags must name the cluster, or else COVEY_CONTEXT, COVEY_ADDR or COVEY_DATA_DIR.
+    The run begins with the iteration, and closing the generator cancels its calls.
 
     inputs is an iterable of values that JSON can encode. It may also be a pathlib.Path, or a list of them:
     each file at or below those is then an input. A result is a JSON value, a str or bytes, as its content type says.
@@ -32,6 +34,8 @@ def map(name, inputs, *, batch=None, resume=None, retry=None, return_exceptions=
     if isinstance(inputs, (str, bytes, dict)):
         raise TypeError(f"inputs is one {type(inputs).__name__}; pass a list of inputs, or a pathlib.Path for files")
     command = [os.environ.get("COVEY_BIN") or "covey", "map", "-o", "json", *flags]
+    if not _names_a_cluster(command):
+        raise NotConfigured(NO_CLUSTER)
     for flag, value in ("batch", batch), ("resume", resume), ("retry", retry):
         if value is not None:
             command.append(f"--{flag}={value}")
@@ -49,6 +53,12 @@ def map(name, inputs, *, batch=None, resume=None, retry=None, return_exceptions=
             else:
                 raise _error_of(line)
         run.check()
+
+
+def _names_a_cluster(command: "list[str]") -> bool:
+    """Without a name, the command would take the current context of `covey login`."""
+    in_flags = any(str(flag).partition("=")[0] in ("--context", "--addr", "--data-dir") for flag in command)
+    return in_flags or any(os.environ.get(name) for name in ("COVEY_CONTEXT", "COVEY_ADDR", "COVEY_DATA_DIR"))
 
 
 def _result_of(line):

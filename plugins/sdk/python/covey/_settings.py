@@ -13,6 +13,12 @@ from urllib.parse import urlsplit
 
 from ._errors import Error
 
+# A unit test must not reach the cluster that its author deploys to.
+NO_CLUSTER = (
+    "there is no node to ask; set COVEY_ADDR and COVEY_TOKEN, or use covey.testing in a test. "
+    "The SDK uses a cluster of `covey login` only if COVEY_CONTEXT names it; see `covey context list`"
+)
+
 
 class NotConfigured(Error, RuntimeError):
     """The settings name no cluster, or cannot be used."""
@@ -41,11 +47,8 @@ def find(address: str | Sequence[str] | None, token: str | None, ca: str | os.Pa
         ca = ca or os.environ.get("COVEY_CA")
         if not token:
             token = _read(os.environ["COVEY_TOKEN_FILE"]) if os.environ.get("COVEY_TOKEN_FILE") else os.environ.get("COVEY_TOKEN")
-        if not address and not os.environ.get("COVEY_CONTEXT"):  # A unit test must not reach the cluster that its author deploys to.
-            raise NotConfigured(
-                "there is no node to ask; set COVEY_ADDR and COVEY_TOKEN, or use covey.testing in a test. "
-                "The SDK uses a cluster of `covey login` only if COVEY_CONTEXT names it; see `covey context list`"
-            )
+        if not address and not os.environ.get("COVEY_CONTEXT"):
+            raise NotConfigured(NO_CLUSTER)
         if not address:
             stored = _login(os.environ["COVEY_CONTEXT"])
     if isinstance(address, str):
