@@ -48,16 +48,11 @@ var sentValues = []struct{ kind, text string }{
 const refusedByClient = "error in the client: "
 
 // wantedOutcome returns a step's outcome, or the start of it if that is an error. It is "" if the client's language cannot express the step.
-func wantedOutcome(language string, inside bool, s valuestep.Step) string {
+func wantedOutcome(language string, s valuestep.Step) string {
 	runtime, role, _ := strings.Cut(s.Target, "-")
 	switch s.Kind {
-	case "text", "json":
+	case "text", "json", "bytes":
 		return s.Kind + " " + s.Text
-	case "bytes":
-		if language == "go" && inside && s.Way == "invoke" { // covey.Invoke takes JSON
-			return ""
-		}
-		return "bytes " + s.Text
 	case "integer":
 		switch {
 		case language == "nodejs": // a BigInt
@@ -85,11 +80,11 @@ func valueSteps(language string, inside bool) (steps []valuestep.Step, wants []s
 	}
 	for _, v := range sentValues {
 		item := valuestep.Step{Way: "item", Target: fmt.Sprint(language, inside), Kind: v.kind, Text: v.text}
-		add(item, wantedOutcome(language, inside, item))
+		add(item, wantedOutcome(language, item))
 		for _, way := range []string{"invoke", "submit", "bulk"} {
 			for _, target := range []string{"python-describe", "python-echo", "nodejs-describe", "nodejs-echo", "go-describe", "go-echo"} {
 				s := valuestep.Step{Way: way, Target: target, Kind: v.kind, Text: v.text}
-				add(s, wantedOutcome(language, inside, s))
+				add(s, wantedOutcome(language, s))
 			}
 		}
 	}

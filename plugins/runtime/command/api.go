@@ -158,7 +158,7 @@ func (a *api) invoke(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	stop := context.AfterFunc(r.Context(), cancel)
 	defer stop()
-	output, err := covey.Invoke(ctx, r.PathValue("name"), payload)
+	output, err := runtimesdk.Invoke(ctx, r.PathValue("name"), payload)
 	if err == nil {
 		_, _ = w.Write(output)
 		return

@@ -25,18 +25,22 @@ func TestIntegrationAResultIsEncodedOrFailsForGood(t *testing.T) {
 	}
 }
 
-func TestIntegrationTextIsAStringOnlyInAVersionWithExactValues(t *testing.T) {
+func TestIntegrationTextAndBytesKeepTheirTypesOnlyWithExactValues(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	code := testenv.Tree(t, map[string]string{"main.py": "def handler(event, context): return [repr(event), {1: 2}][event == 1]"})
-	for variable, wants := range map[string][]string{"UNRELATED": {"b'Ann'", "None"}, "COVEY_EXACT_VALUES": {"'Ann'", "''"}} {
+	for variable, wants := range map[string][]string{
+		"UNRELATED":          {"b'Ann'", "None", "[2]", "None", "b'[2]'"},
+		"COVEY_EXACT_VALUES": {"'Ann'", "''", "b'[2]'", "b''", "b'[2]'"},
+	} {
 		f := load(t, "main.handler", nil, func(s *plugins.Setup) {
 			s.Code = code
 			s.Env = append(s.Env, frame.Attribute{Name: variable, Value: "1"})
 		})
-		for i, text := range []string{"Ann", ""} {
-			if r, err := f.invoke(t.Context(), "text/plain; charset=utf-8", text); err != nil || string(r.body) != wants[i] {
-				t.Errorf("with %s, %q gave %v, %v", variable, text, r, err)
+		const text, bytes, sdkBytes = "text/plain; charset=utf-8", "application/octet-stream", "application/octet-stream; type=bytes"
+		for i, payload := range [][2]string{{text, "Ann"}, {text, ""}, {sdkBytes, "[2]"}, {sdkBytes, ""}, {bytes, "[2]"}} {
+			if r, err := f.invoke(t.Context(), payload[0], payload[1]); err != nil || string(r.body) != wants[i] {
+				t.Errorf("with %s, %q gave %v, %v", variable, payload, r, err)
 			}
 		}
 		if _, err := f.invoke(t.Context(), "application/json", "1"); (err != nil) != (variable == "COVEY_EXACT_VALUES") {

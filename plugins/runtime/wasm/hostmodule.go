@@ -104,7 +104,7 @@ func text(m api.Module, address, size uint64) string {
 
 // invoke calls another function and stores the reply for the module to fetch.
 func (c *call) invoke(name string, payload []byte) uint64 {
-	return c.storeReply(covey.Invoke(c.ctx, name, payload))
+	return c.storeReply(runtimesdk.Invoke(c.ctx, name, payload))
 }
 
 // ask makes an arbitrary host call.

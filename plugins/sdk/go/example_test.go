@@ -68,7 +68,7 @@ func ExampleInvoke() {
 		return []byte("answered by " + function), nil, nil
 	})
 
-	output, err := covey.Invoke(ctx, "resize:beta", []byte(`{"width":80}`))
+	output, err := covey.Invoke(ctx, "resize:beta", map[string]int{"width": 80})
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -93,7 +93,8 @@ func callFake(ctx context.Context, p Platform, request *frame.HostRequest, paylo
 // encodePayload is [encode] for a call or an event. Bytes need a content type, because a payload without one counts as JSON.
 func encodePayload(payload any) ([]byte, string, error) {
 	if data, ok := payload.([]byte); ok {
-		return data, typeBytes, nil
+		// The parameter lets a version that was deployed without exact values go on parsing such bytes as JSON.
+		return data, typeBytes + "; type=bytes", nil
 	}
 	if text, ok := payload.(string); ok && !utf8.ValidString(text) {
 		return nil, "", fmt.Errorf("encode payload: %w", errNotUTF8)
@@ -125,9 +126,13 @@ func encode(payload any) ([]byte, string, error) {
 // qualifier, as in "resize:3" or "resize:beta". ctx must come from a handler or
 // [OnInit], and its deadline applies to the call. If the function fails, the error
 // wraps an *[Error]. An error that wraps [ErrNotStarted] is safe to retry.
-// The payload has no content type, so the function takes it for JSON.
-func Invoke(ctx context.Context, name string, payload []byte) ([]byte, error) {
-	reply, err := callHost(ctx, &frame.HostRequest{Op: frame.OpInvoke, Target: name}, payload)
+// See [Source.Send] for payload.
+func Invoke(ctx context.Context, name string, payload any) ([]byte, error) {
+	body, contentType, err := encodePayload(payload)
+	if err != nil {
+		return nil, err
+	}
+	reply, err := callHost(ctx, &frame.HostRequest{Op: frame.OpInvoke, Target: name, ContentType: contentType}, body)
 	if err != nil {
 		return nil, err
 	}

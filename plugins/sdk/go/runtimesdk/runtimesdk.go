@@ -80,6 +80,12 @@ func HostCall(ctx context.Context, request *frame.HostRequest, payload []byte) (
 	return c.HostCall(ctx, request, payload)
 }
 
+// Invoke is like [covey.Invoke] for a program's bytes, which have no content type.
+func Invoke(ctx context.Context, name string, payload []byte) ([]byte, error) {
+	output, _, err := HostCall(ctx, &frame.HostRequest{Op: frame.OpInvoke, Target: name}, payload)
+	return output, err
+}
+
 // WithInvocation lets a runtime attribute host calls to a call that it does not serve
 // itself. ctx must derive from the context of its load function.
 func WithInvocation(ctx context.Context, i covey.Invocation) context.Context {

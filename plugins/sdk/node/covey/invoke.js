@@ -34,6 +34,8 @@ function checkText(value) {
 }
 
 const bytes = /^application\/octet-stream\s*(?:;|$)/i;
+// The Python and Go SDKs send this type. A version without exact values parses such bytes as JSON.
+const bytesOfOtherSDKs = 'application/octet-stream; type=bytes';
 const json = /^application\/(?:[^;]+\+)?json\s*(?:;|$)/i;
 const text = /^text\//i;
 // Clients send these types by default, regardless of the body (for example, curl -d).
@@ -100,7 +102,8 @@ function decode(body, contentType) {
 	if (isExact() && bytes.test(contentType)) {
 		return body;
 	}
-	if (contentType === '' || contentType === 'application/json' || json.test(contentType)) {
+	const isUntyped = contentType === '' || contentType === bytesOfOtherSDKs;
+	if (isUntyped || contentType === 'application/json' || json.test(contentType)) {
 		return parse(body);
 	}
 	if (text.test(contentType)) {

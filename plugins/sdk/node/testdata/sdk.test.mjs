@@ -138,6 +138,7 @@ test('a rounded integer is refused, and a version without exact values reports i
 	shared.host = { exactValues: false, write: (line) => process.stderr.write(line) };
 	t.after(() => { shared.host = undefined; });
 	assert.deepEqual(decode(Buffer.from('[1]'), 'application/octet-stream'), [1]);
+	assert.equal(decode(Buffer.from('1'), 'application/octet-stream; type=bytes'), 1);
 	parse('{"id":-9007199254740993}');
 	parse('{"id":9007199254740993}');
 	assert.equal(written.callCount(), 1);

@@ -13,7 +13,7 @@ func main() {
 		covey.Logger(ctx).Info("charged")
 		<-ctx.Done()
 		time.Sleep(2 * time.Second)
-		if _, err := covey.Invoke(ctx, "orders", []byte("{}")); err != nil {
+		if _, err := covey.Invoke(ctx, "orders", struct{}{}); err != nil {
 			return nil, err
 		}
 		covey.Logger(ctx).Info("recorded")
