@@ -19,6 +19,9 @@ import (
 	"golang.org/x/text/transform"
 )
 
+// mark is the byte order mark in UTF-8.
+const mark = "\ufeff"
+
 // ErrEncoding is wrapped by the error for input that is not text in an accepted encoding.
 var ErrEncoding = errors.New("the text is not in UTF-8, or in UTF-16 with a byte order mark")
 
@@ -28,7 +31,8 @@ func NewReader(r io.Reader) io.Reader {
 	return transform.NewReader(transform.NewReader(r, decoder()), new(validator))
 }
 
-// NewLineReader is [NewReader] for text that consists of lines. It turns CR and CRLF into LF.
+// NewLineReader is [NewReader] for text that consists of lines. It turns CR and CRLF into LF, and applies
+// [TrimMarks] to each line.
 func NewLineReader(r io.Reader) io.Reader {
 	return transform.NewReader(NewReader(r), new(lineEnds))
 }
@@ -48,7 +52,7 @@ func Decode(raw []byte) ([]byte, error) {
 
 // IsPlain reports whether [Decode] would return raw itself, without an error or a copy.
 func IsPlain(raw []byte) bool {
-	return utf8.Valid(raw) && !bytes.HasPrefix(raw, []byte("\ufeff")) && bytes.IndexByte(raw, 0) < 0
+	return utf8.Valid(raw) && !bytes.HasPrefix(raw, []byte(mark)) && bytes.IndexByte(raw, 0) < 0
 }
 
 // ReadFile is [os.ReadFile] with [Decode]. Its errors name the file.
@@ -64,11 +68,14 @@ func ReadFile(path string) ([]byte, error) {
 	return text, nil
 }
 
-// WithLF returns text with each CR and CRLF turned into LF.
+// WithLF returns decoded text as [NewLineReader] would.
 func WithLF(text []byte) string {
 	text, _, _ = transform.Bytes(new(lineEnds), text) // it has no errors
 	return string(text)
 }
+
+// TrimMarks removes the byte order marks at the start of a line. cat leaves that of each file that it joins.
+func TrimMarks(line []byte) []byte { return bytes.TrimLeft(line, mark) }
 
 func decoder() transform.Transformer { return unicode.BOMOverride(transform.Nop) }
 
@@ -91,16 +98,28 @@ func (v *validator) Transform(dst, src []byte, atEOF bool) (nDst, nSrc int, err 
 	return len(text), len(text), err
 }
 
-// lineEnds turns CR and CRLF into LF. It does not wait for the byte after a CR, so a line from a pipe arrives at once.
-type lineEnds struct{ afterCR bool }
+// lineEnds turns CR and CRLF into LF, and trims the marks of each line. It does not wait for the byte after a CR, so a
+// line from a pipe arrives at once.
+type lineEnds struct{ afterCR, inLine bool }
 
-func (l *lineEnds) Reset() { l.afterCR = false }
+func (l *lineEnds) Reset() { *l = lineEnds{} }
 
-func (l *lineEnds) Transform(dst, src []byte, _ bool) (nDst, nSrc int, _ error) {
-	for i, b := range src {
-		if nDst == len(dst) {
-			return nDst, i, transform.ErrShortDst
+func (l *lineEnds) Transform(dst, src []byte, atEOF bool) (nDst, nSrc int, _ error) {
+	for ; nSrc < len(src); nSrc++ {
+		if !l.inLine {
+			rest := TrimMarks(src[nSrc:])
+			l.afterCR = l.afterCR && len(rest) == len(src)-nSrc
+			nSrc = len(src) - len(rest)
+			if len(rest) == 0 {
+				break
+			} else if !atEOF && !utf8.FullRune(rest) { // it may be the beginning of a mark
+				return nDst, nSrc, transform.ErrShortSrc
+			}
 		}
+		if nDst == len(dst) {
+			return nDst, nSrc, transform.ErrShortDst
+		}
+		b := src[nSrc]
 		switch {
 		case b == '\r':
 			dst[nDst] = '\n'
@@ -110,6 +129,7 @@ func (l *lineEnds) Transform(dst, src []byte, _ bool) (nDst, nSrc int, _ error) 
 			nDst++
 		}
 		l.afterCR = b == '\r'
+		l.inLine = b != '\r' && b != '\n'
 	}
-	return nDst, len(src), nil
+	return nDst, nSrc, nil
 }

@@ -74,6 +74,32 @@ func TestEveryLineEndBecomesLF(t *testing.T) {
 	}
 }
 
+func TestJoinedFilesLoseTheirMarks(t *testing.T) {
+	t.Parallel()
+	const want = "a\n日本\nb\ufeff\n\nc\n"
+	parts := []string{"a\r\n", "", "日本\n", "b\ufeff\r", "\nc\n", ""}
+	var utf8, wide string
+	for _, part := range parts {
+		utf8 += "\ufeff" + part
+		wide += utf16(t, unicode.LittleEndian, unicode.IgnoreBOM, "\ufeff"+part)
+	}
+	for _, raw := range []string{utf8, wide} {
+		for _, r := range []io.Reader{strings.NewReader(raw), iotest.OneByteReader(strings.NewReader(raw))} {
+			if got, err := io.ReadAll(NewLineReader(r)); err != nil || string(got) != want {
+				t.Errorf("the reader gave %q, %v", got, err)
+			}
+		}
+	}
+	if got := WithLF([]byte(utf8)); got != want {
+		t.Errorf("WithLF gave %q", got)
+	}
+	// Some of these marks lie across the end of a buffer.
+	got, err := io.ReadAll(NewLineReader(strings.NewReader(strings.Repeat("\ufeffä\r\n", 9000))))
+	if err != nil || string(got) != strings.Repeat("ä\n", 9000) {
+		t.Errorf("many files gave %d bytes, %v", len(got), err)
+	}
+}
+
 func TestReadFileNamesTheFileAndKeepsTheTextForHints(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "rules")

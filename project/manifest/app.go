@@ -70,7 +70,7 @@ func LoadApp(dir, profile string) (*App, error) {
 
 // ParseApp is [LoadApp] for the text of the file at path.
 func ParseApp(path string, text []byte, profile string) (*App, error) {
-	p := &parser{file: path, files: map[*yaml.Node]string{}}
+	p := newParser(path)
 	top, err := p.document(path, text)
 	if err != nil {
 		return nil, err
@@ -111,7 +111,7 @@ func Nearest(dir string) (found, app string, err error) {
 		if text, err := archive.ReadText(os.DirFS(dir), FileName); errors.Is(err, textfile.ErrEncoding) {
 			return "", "", fmt.Errorf("%s: %w", dir, err) // to skip it would choose another app
 		} else if err == nil {
-			top, err := (&parser{files: map[*yaml.Node]string{}}).document(filepath.Join(dir, FileName), []byte(text))
+			top, err := newParser("").document(filepath.Join(dir, FileName), []byte(text))
 			if err != nil {
 				return "", "", err
 			} else if name := valueOf(top, "app"); name != nil {
@@ -130,7 +130,7 @@ func Nearest(dir string) (found, app string, err error) {
 // DescribesApp reports whether dir has the file of a whole app. It ignores the file's other mistakes.
 func DescribesApp(dir string) bool {
 	text, _ := archive.ReadText(os.DirFS(dir), FileName) // an unreadable file describes nothing
-	top, err := (&parser{files: map[*yaml.Node]string{}}).document(FileName, []byte(text))
+	top, err := newParser("").document(FileName, []byte(text))
 	return err == nil && isApp(top)
 }
 
@@ -272,10 +272,14 @@ func (p *parser) folder(dir, profile string) (*yaml.Node, error) {
 		return nil, err
 	}
 	top, err := p.document(filepath.Join(dir, FileName), text)
-	if err == nil {
-		top, _ = p.inProfile(top, profile)
+	if err != nil {
+		return nil, err
 	}
-	return top, err
+	if top.Kind != yaml.MappingNode && top.ShortTag() != "!!null" { // a merge would drop it
+		p.bad(top, "the file must be a mapping of keys to values")
+	}
+	top, _ = p.inProfile(top, profile)
+	return top, nil
 }
 
 func (p *parser) connection(key, value *yaml.Node, dir string) (c wire.ConnectionSpec) {

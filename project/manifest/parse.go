@@ -17,6 +17,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/internal/textfile"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -31,10 +32,17 @@ type parser struct {
 	files    map[*yaml.Node]string
 	m        *Manifest
 	problems []*Problem
+	// falseSpaces has the result of [textfile.FalseSpace] for each file, until a problem has named it.
+	falseSpaces map[string]string
+}
+
+func newParser(file string) *parser {
+	return &parser{file: file, files: map[*yaml.Node]string{}, falseSpaces: map[string]string{}}
 }
 
 func (p *parser) bad(n *yaml.Node, format string, args ...any) {
-	p.problems = append(p.problems, &Problem{File: cmp.Or(p.files[n], p.file), Line: n.Line, Column: n.Column, Text: fmt.Sprintf(format, args...)})
+	problem := &Problem{File: cmp.Or(p.files[n], p.file), Line: n.Line, Column: n.Column, Text: fmt.Sprintf(format, args...)}
+	p.problems = append(p.problems, p.explain(problem))
 }
 
 // Parse parses the manifest of one function. name is used in error messages. For an invalid file,
@@ -51,12 +59,13 @@ func Parse(name string, text []byte) (*Manifest, error) {
 
 // document returns the top of a file, which is an empty mapping if it has only comments.
 func (p *parser) document(name string, text []byte) (*yaml.Node, error) {
+	p.falseSpaces[name] = textfile.FalseSpace(text)
 	var document yaml.Node
 	d := yaml.NewDecoder(bytes.NewReader(text))
 	if err := d.Decode(&document); errors.Is(err, io.EOF) {
 		return &yaml.Node{Kind: yaml.MappingNode}, nil
 	} else if err != nil {
-		return nil, syntax(name, err)
+		return nil, p.explain(syntax(name, err))
 	} else if err := d.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
 		return nil, &Problem{File: name, Text: "contains more than one YAML document"}
 	}
@@ -77,11 +86,20 @@ func (p *parser) document(name string, text []byte) (*yaml.Node, error) {
 var syntaxLine = regexp.MustCompile(`^yaml: line (\d+): (.*)$`)
 
 // syntax converts a YAML syntax error to a Problem.
-func syntax(file string, err error) error {
+func syntax(file string, err error) *Problem {
 	problem := &Problem{File: file, Text: err.Error()}
 	if m := syntaxLine.FindStringSubmatch(err.Error()); m != nil {
 		problem.Line, _ = strconv.Atoi(m[1]) // digits
 		problem.Text = m[2]
+	}
+	return problem
+}
+
+// explain adds the false space of its file to a problem, since it may be the cause.
+func (p *parser) explain(problem *Problem) *Problem {
+	if space := p.falseSpaces[problem.File]; space != "" {
+		problem.Text += "; " + space
+		delete(p.falseSpaces, problem.File)
 	}
 	return problem
 }

@@ -197,7 +197,7 @@ func PublicYAML(lines []string) string {
 // AddPublic adds the lines that the key public lacks to the text of the file at path. With a profile it changes only
 // that profile's own list, so that no other environment opens. It keeps the comments.
 func AddPublic(path string, text []byte, profile string, lines []string) ([]byte, error) {
-	p := &parser{file: path, files: map[*yaml.Node]string{}}
+	p := newParser(path)
 	key := "public"
 	if profile != "" {
 		key = "profiles"

@@ -91,7 +91,7 @@ func (p *parser) stacks(a *App, top *yaml.Node) {
 
 // ParseStacks returns the name and the stacks of the file at path, which may have neither.
 func ParseStacks(path string, text []byte) (app string, stacks []Stack, err error) {
-	p := &parser{file: path}
+	p := newParser(path)
 	top, err := p.document(path, text)
 	if err != nil {
 		return "", nil, err
@@ -120,7 +120,7 @@ type Overridden struct {
 
 // ParseTranslated is [ParseApp] for a file with stacks, and their translation.
 func ParseTranslated(path string, text []byte, profile string, translation Translation) (Overridden, error) {
-	p := &parser{file: path, files: map[*yaml.Node]string{}}
+	p := newParser(path)
 	dir := filepath.Dir(path)
 	own, err := p.document(path, text)
 	if err != nil {
@@ -353,7 +353,7 @@ func SetStacks(text []byte, stacks []Stack) ([]byte, error) {
 		}
 		all.Content = append(all.Content, mappingOf(entry, s.Name, entry).Content...)
 	}
-	top, err := (&parser{file: FileName}).document(FileName, text)
+	top, err := newParser(FileName).document(FileName, text)
 	if err != nil {
 		return nil, err
 	}

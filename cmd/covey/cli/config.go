@@ -86,9 +86,14 @@ func (s *session) readConfig(cmd *cobra.Command) (map[string]any, error) {
 		err = decodeConfig(content, values)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read settings %s: %w", s.config, err)
+		err = fmt.Errorf("read settings %s: %w", s.config, err)
+	} else {
+		err = s.checkKeys(cmd, values)
 	}
-	return values, s.checkKeys(cmd, values)
+	if space := textfile.FalseSpace(content); err != nil && space != "" {
+		err = fmt.Errorf("%w; %s", err, space)
+	}
+	return values, err
 }
 
 // decodeConfig fills values from the only YAML document. yaml.Unmarshal would ignore all that follows a line of ---.

@@ -29,7 +29,8 @@ func hasExtension(path string, extensions ...string) bool {
 	return slices.Contains(extensions, strings.ToLower(filepath.Ext(path)))
 }
 
-func isJSONLines(path string) bool { return hasExtension(path, ".jsonl", ".ndjson") }
+// IsJSONLines reports whether a file's name says that each of its lines is a JSON value.
+func IsJSONLines(path string) bool { return hasExtension(path, ".jsonl", ".ndjson") }
 
 // lineFiles reads files as one list of lines, which it numbers throughout. The path "-" is stdin.
 type lineFiles struct {
@@ -161,7 +162,6 @@ func eachLine(r io.Reader, visit func(number uint32, line []byte, err error) boo
 			return number, nil
 		}
 		number++
-		line = bytes.TrimPrefix(line, []byte("\ufeff")) // cat leaves the mark of each file that it joins
 		more := true
 		if len(line) > maxLine {
 			more = visit(number, nil, errLineTooLong)

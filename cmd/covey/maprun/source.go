@@ -45,8 +45,8 @@ type source struct {
 func openSource(cfg *Config) (_ *source, err error) {
 	s := &source{Config: cfg}
 	paths := cfg.Paths
-	lineFile := slices.IndexFunc(paths, isJSONLines)
-	otherFile := slices.IndexFunc(paths, func(path string) bool { return !isJSONLines(path) })
+	lineFile := slices.IndexFunc(paths, IsJSONLines)
+	otherFile := slices.IndexFunc(paths, func(path string) bool { return !IsJSONLines(path) })
 	switch {
 	case cfg.Lines && s.Objects != nil:
 		return nil, project.Inputf("--lines reads standard input or files on this computer")
