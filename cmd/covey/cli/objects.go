@@ -83,7 +83,8 @@ file, or - for standard input or output. If TO is a directory or a key that ends
 the copy keeps its base name.
 
 If FROM is a directory or a key that ends in /, everything below it is copied into TO, in
-parallel. Files and objects of the same name are replaced, and symbolic links are skipped.`,
+parallel. Files and objects of the same name are replaced. A symbolic link is copied as what it
+leads to, if that is inside FROM. Any other link makes the command fail, after it has copied the rest.`,
 		Example: "  covey object copy cat.jpg photos:pets/cat.jpg\n  covey object copy photos:pets/cat.jpg .\n" +
 			"  covey object copy ./holiday photos:2026/holiday/\n  covey object copy photos:2026/ ./backup",
 		Args:       exactly(2, "FROM and TO"),

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 
@@ -18,6 +19,7 @@ import (
 
 	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/project"
 )
 
 // parallelCopies is how many files `covey object copy` has in flight. Small ones then share the cluster's syncs.
@@ -27,6 +29,8 @@ const parallelCopies = 32
 type treeFile struct {
 	name  string
 	bytes int64
+	// refusal, if set, says why it cannot be copied.
+	refusal error
 }
 
 // ownFaultError marks a failure that concerns only one file of a tree.
@@ -42,35 +46,22 @@ func asPrefix(key string) string {
 	return key + "/"
 }
 
-// putTree uploads the regular files in and below a folder.
+// putTree uploads the files in and below a folder.
 func (g objectCommands) putTree(ctx context.Context, c *client.Client, folder, object string) error {
 	to, err := g.parseEntry(object)
 	if err != nil {
 		return err
 	}
-	var files []treeFile
-	root := folder + string(filepath.Separator) // the folder itself may be a link
-	err = filepath.WalkDir(root, func(at string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() {
-			return err
-		}
-		if !d.Type().IsRegular() { // a link could lead to a private file
-			g.say("skipping %s, which is not a regular file", escapeControls(at))
-			return nil
-		}
-		info, err := d.Info()
-		if err != nil {
-			return err
-		}
-		name, err := filepath.Rel(root, at)
-		files = append(files, treeFile{filepath.ToSlash(name), info.Size()})
-		return err
-	})
+	top := project.RealPath(folder)
+	files, err := filesBelow([]string{top}, "")
 	if err != nil {
 		return fmt.Errorf("copy into bucket: %w", err)
 	}
 	return g.copyTree(ctx, files, func(ctx context.Context, f treeFile, progress io.Writer) error {
-		local, err := os.Open(filepath.Join(folder, f.name))
+		if f.refusal != nil {
+			return ownFaultError{f.refusal}
+		}
+		local, err := os.Open(filepath.Join(top, f.name))
 		if err != nil {
 			return ownFaultError{err}
 		}
@@ -84,6 +75,55 @@ func (g objectCommands) putTree(ctx context.Context, c *client.Client, folder, o
 		}
 		return c.PutObject(ctx, to.app, to.source, asPrefix(to.key)+f.name, mime.TypeByExtension(path.Ext(f.name)), open, info.Size())
 	})
+}
+
+// filesBelow lists the last of some folders, whose name in the tree is prefix. They are the real paths of the folders
+// that lead there, from the top of the tree.
+func filesBelow(folders []string, prefix string) (files []treeFile, _ error) {
+	folder := folders[len(folders)-1]
+	entries, err := os.ReadDir(folder)
+	if err != nil {
+		return nil, err
+	}
+	for _, entry := range entries {
+		f := treeFile{name: prefix + entry.Name()}
+		target, info, err := followInside(folders[0], filepath.Join(folder, entry.Name()))
+		switch {
+		case err != nil:
+			f.refusal = err
+		case info.Mode().IsRegular():
+			f.bytes = info.Size()
+		case !info.IsDir():
+			f.refusal = errors.New("it is neither a regular file nor a folder")
+		case slices.Contains(folders, target):
+			f.refusal = errors.New("it is a link to a folder that contains it")
+		default:
+			below, err := filesBelow(append(slices.Clip(folders), target), f.name+"/")
+			if err != nil {
+				return nil, err
+			}
+			files = append(files, below...)
+			continue
+		}
+		files = append(files, f)
+	}
+	return files, nil
+}
+
+// followInside returns the real path of a file below top. It refuses a link that leaves top, which could lead to a private file.
+func followInside(top, file string) (target string, _ fs.FileInfo, _ error) {
+	info, err := os.Lstat(file)
+	if err != nil || info.Mode()&fs.ModeSymlink == 0 {
+		return file, info, err
+	}
+	if target, err = filepath.EvalSymlinks(file); err != nil {
+		return "", nil, fmt.Errorf("follow the link: %w", err)
+	}
+	if _, inside := project.Relative(top, target); !inside {
+		return "", nil, fmt.Errorf("it is a link to %s, which is outside the folder; copy that by itself", target)
+	}
+	info, err = os.Stat(target)
+	return target, info, err
 }
 
 // downloadTree writes the objects below a prefix into a folder, each atomically.
@@ -104,7 +144,7 @@ func (g objectCommands) downloadTree(ctx context.Context, c *client.Client, obje
 		}
 		for _, o := range page.Objects {
 			if isMarker := strings.HasSuffix(o.Key, "/") && o.Bytes == 0; !isMarker { // S3's consoles make those for folders
-				files = append(files, treeFile{strings.TrimPrefix(o.Key, prefix), o.Bytes})
+				files = append(files, treeFile{name: strings.TrimPrefix(o.Key, prefix), bytes: o.Bytes})
 			}
 		}
 	}

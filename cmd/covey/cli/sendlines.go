@@ -3,6 +3,7 @@ package cli
 import (
 	"bufio"
 	"bytes"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -26,7 +27,7 @@ const (
 // publishLines is `covey queue send --lines`. It checks all lines before it sends any, and sends them in their order.
 func (g sourceCommands) publishLines(cmd *cobra.Command, c *client.Client, p *publishFlags, to origin) error {
 	if p.id != "" {
-		return usagef("--id names one event, so it cannot be used with --lines")
+		return usagef("--id names one event, so it cannot be used with JSON Lines; to send the input as one event, pass --lines=false")
 	}
 	shared, err := p.event(cmd)
 	if err != nil {
@@ -45,6 +46,7 @@ func (g sourceCommands) publishLines(cmd *cobra.Command, c *client.Client, p *pu
 	sender := &lineSender{g: g, cmd: cmd, c: c, to: to, all: []wire.Published{}}
 	bar := g.reporter().Bar("sending", total)
 	defer bar.Exit() //nolint:errcheck // it only clears the display
+	seen := lineCounts{}
 	err = eachLine(input.reader(), func(number int, line []byte) error {
 		cost := lineFieldBytes + len(options) + len(line)
 		if sender.bytes+cost > linesBatchBytes {
@@ -55,8 +57,10 @@ func (g sourceCommands) publishLines(cmd *cobra.Command, c *client.Client, p *pu
 		}
 		event := shared
 		event.Text = string(line)
-		if event.Dedup != "" {
+		if event.Replace && event.Dedup != "" { // an edited line must find the message that it replaces
 			event.Dedup += "/" + strconv.Itoa(number)
+		} else if event.Dedup != "" {
+			event.Dedup += "/" + seen.identify(line)
 		}
 		sender.add(number, event, cost)
 		return nil
@@ -68,6 +72,17 @@ func (g sourceCommands) publishLines(cmd *cobra.Command, c *client.Client, p *pu
 		return err
 	}
 	return g.printJSON(sender.all)
+}
+
+// lineCounts counts equal lines by their hash.
+type lineCounts map[[16]byte]int
+
+// identify counts a line, and returns a name for it that stays the same if other lines are added, removed or moved.
+func (c lineCounts) identify(line []byte) string {
+	sum := sha256.Sum256(line)
+	hash := [16]byte(sum[:])
+	c[hash]++
+	return fmt.Sprintf("%x/%d", hash, c[hash])
 }
 
 // checkLines copies the input to w, and returns how many messages it has.
