@@ -5,6 +5,9 @@ import (
 	"strings"
 )
 
+// maxFormatStem bounds the search for a format suffix in a segment that may consist of dots.
+const maxFormatStem = 256
+
 // Bypasses reports whether a server could give a request to a route that has a guard other than
 // r's. Match has chosen r for the path, though perhaps for another method.
 func (t *Table) Bypasses(r *Route, method, path string) bool {
@@ -56,24 +59,42 @@ type rivalSearch struct {
 // the search has ended.
 func (s *rivalSearch) walk(n *node, path string) bool {
 	segment, rest, more := strings.Cut(path, "/")
-	branches := [2]*node{n.text[FoldCase(decode(segment))]}
-	if segment != "" {
-		branches[1] = n.parameter
-	}
-	for _, next := range branches {
-		ended := false
+	follow := func(next *node) bool {
 		switch {
 		case next == nil:
+			return false
 		case more:
-			ended = s.walk(next, rest)
-		default:
-			ended = s.visit(next)
+			return s.walk(next, rest)
 		}
-		if ended {
-			return true
+		return s.visit(next)
+	}
+	name := FoldCase(decode(segment))
+	switch {
+	case follow(n.text[name]):
+	case rest == "" && s.visitFormats(n, name):
+	case segment != "" && follow(n.parameter):
+	default:
+		return n.rest != nil && path != "" && s.visit(n.rest)
+	}
+	return true
+}
+
+// visitFormats checks the routes whose last segment is name without a format suffix, and reports whether it has found one.
+// Rails and others serve /customers as /customers.json too, and a folder serves /report from report.html.
+func (s *rivalSearch) visitFormats(n *node, name string) bool {
+	isRival := func(b leaf) bool {
+		reachable := b.route.Files || !s.chosen.Files // admin.css of a folder is no format of a function's /admin
+		return reachable && b.fit(s.method) != fitNone && s.chosen.LacksGuardOf(b.route)
+	}
+	for i := range min(len(name), maxFormatStem) {
+		if name[i] != '.' {
+			continue
+		}
+		if stem := n.text[name[:i]]; stem != nil && slices.ContainsFunc(stem.routes, isRival) {
+			s.found = true
 		}
 	}
-	return n.rest != nil && path != "" && s.visit(n.rest)
+	return s.found
 }
 
 // visit checks the routes of one folded path, and reports whether the search has ended.

@@ -185,6 +185,47 @@ func TestOtherSpellingsDoNotBypassAGuardedRoute(t *testing.T) {
 	}
 }
 
+func TestAGuardCoversFormatSuffixes(t *testing.T) {
+	t.Parallel()
+	routes := []route.Route{
+		{Path: "/customers/{rest*}", Guard: "token"},
+		{Path: "/customers.css"},
+		{Path: "/report.csv", Guard: "token"},
+		{Path: "/users/{id}"},
+		{Path: "/users/me", Guard: "token"},
+		{Path: "/teams/{id}/keys", Guard: "token"},
+		{Method: "POST", Path: "/orders", Guard: "token"},
+		{Path: "/site/{path*}", Files: true},
+		{Path: "/site/admin", Guard: "token"},
+		{Path: "/site/plans", Guard: "token", Files: true},
+		{Path: "/inner/{path*}", Guard: "token"},
+		{Path: "/inner/logo.png"},
+		{Path: "/inner/files/{name}"},
+		{Path: "/inner/keys", Guard: "token"},
+	}
+	for _, rest := range []string{"/{path*}", "/{path+}", route.Default} {
+		tab, err := route.New(append(routes, route.Route{Path: rest}), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for want, paths := range map[error]string{
+			route.ErrPath: `/customers.json /customers.any /Customers.JSON /customers.json/ /customers.en.json /customers%2Ejson /customers. /customers.json;v=1
+				//customers.xml /report.csv.gz /users/me.json /teams/a.b/keys.json /site/plans.html`,
+			nil: `/customers.css /customers/1.json /customers-old.json /customers.d/a /app.js /report.pdf /users/ann.lee /orders.json /site/admin.js
+				/inner/logo.png /inner/files/a.txt /inner/files/.profile /inner/keys.json /.well-known`,
+		} {
+			for path := range strings.FieldsSeq(paths) {
+				if _, err := tab.Match("GET", path); !errors.Is(err, want) {
+					t.Errorf("%s beside %s: got %v, want %v", path, rest, err, want)
+				}
+			}
+		}
+		if _, err := tab.Match("POST", "/orders.json"); !errors.Is(err, route.ErrPath) {
+			t.Errorf("POST /orders.json beside %s: got %v", rest, err)
+		}
+	}
+}
+
 func TestNewReportsEveryInvalidRoute(t *testing.T) {
 	t.Parallel()
 	_, err := route.New([]route.Route{

@@ -52,6 +52,8 @@ type Route struct {
 	// Guard names the checks that the route's requests pass, or is empty. No spelling of the
 	// route's path may reach a route with a different guard, except that "a+b" includes "a".
 	Guard string
+	// Files means that the route serves static files.
+	Files bool
 	// Closed makes the route's requests fail with ErrNotFound, instead of reaching a less specific
 	// route. An open route for the same requests replaces it.
 	Closed bool

@@ -323,6 +323,7 @@ func NeedsCredentials(t *clusterpb.Trigger) bool {
 func routeOf(t *clusterpb.Trigger) route.Route {
 	r := t.GetRoute()
 	out := route.Route{Method: r.GetMethod(), Path: r.GetPath(), Target: t.GetName(), Gateway: route.Gateway(r.GetGateway())}
+	out.Files = r.GetFiles() != nil
 	if a := r.GetResponse(); a != nil {
 		out.Static = &route.Static{Status: int(a.GetStatus()), Header: http.Header{}, Body: []byte(a.GetBody())}
 		for name, value := range a.GetHeaders() {
