@@ -1319,8 +1319,8 @@ type StaticFiles struct {
 	Fallback string `protobuf:"bytes,4,opt,name=fallback,proto3" json:"fallback,omitempty"`
 	// How long clients may cache a file without revalidating it.
 	MaxAgeMs uint64 `protobuf:"varint,5,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"`
-	// The route withholds the files of dir that look private, even without VersionConfig.screened. A node sets it when the
-	// route makes dir public.
+	// The route withholds the files of dir or bucket that look private, even without VersionConfig.screened. A node sets it
+	// when the route makes them public.
 	Screened      bool `protobuf:"varint,6,opt,name=screened,proto3" json:"screened,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

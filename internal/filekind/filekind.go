@@ -14,8 +14,8 @@ import (
 // maxKeyFile is the size up to which a file is searched for a private key.
 const maxKeyFile = 16 << 10
 
-// SampleBytes is how much of a file [Read] reads.
-const SampleBytes = maxKeyFile + 1
+// sampleBytes is how much of a file [Read] reads.
+const sampleBytes = maxKeyFile + 1
 
 // Parts of names.
 const (
@@ -30,12 +30,13 @@ var (
 	copySuffix = lazy(`(?i)([._ -]+` + qualifier + `|\.(txt|` + packed + `)|~| ?\(\d+\))$`)
 	// dataName matches a file that is neither code, a page nor a picture, and boilerplate one that any folder may have.
 	dataName    = lazy(`(?i)^[^.]+$|\.(txt|` + settings + `)$`)
-	boilerplate = lazy(`(?i)^(index|page-data|package|readme|license)(\.|$)`)
+	boilerplate = lazy(`(?i)^(index|page-data|_payload|__data|package|readme|license)(\.|$)`)
 
+	// A secretName belongs to one program's keys. A suspiciousName is also that of pages, translations and presentations.
 	secretName = lazy(`(?i)^(id_(rsa|dsa|ecdsa|ed25519)|kubeconfig|\.?htpasswd|\.(pgpass|my\.cnf|netrc|pypirc|git-credentials|s3cfg|vault-token)` +
-		`|(` + qualifier + `[._-])?(credentials|secrets?)([ _-]` + qualifier + `)*((\.[\w-]+)*\.` + settings + `)?|client_secret.*\.json` +
-		`|\.env[._-].*|.*\.(env|key|p12|pfx|ppk|jks|kdbx|tfstate|tfvars|token))$`)
-	secretFolder = lazy(`(?i)(^|/)[._]?(secrets?|credentials)/`)
+		`|client_secret.*\.json|\.env[._-].*|.*\.(env|p12|pfx|ppk|jks|kdbx|tfstate|tfvars))$`)
+	suspiciousName = lazy(`(?i)^((` + qualifier + `[._-])?(credentials|secrets?)([ _-]` + qualifier + `)*((\.[\w-]+)*\.` + settings + `)?|.*\.(key|token))$`)
+	secretFolder   = lazy(`(?i)(^|/)[._]?(secrets?|credentials)/`)
 	// A file with a variablesName is a secret only if it has an assignment.
 	variablesName = lazy(`(?i)(^|[._-])(env|vars)$`)
 	assignment    = lazy(`(?m)^\W*(export )?[A-Z][A-Z\d_]* ?=`)
@@ -82,7 +83,7 @@ func Of(files fs.FS, name string) Sample {
 
 // Read samples a file's content.
 func Read(name string, content io.Reader) Sample {
-	head, _ := io.ReadAll(io.LimitReader(content, SampleBytes))
+	head, _ := io.ReadAll(io.LimitReader(content, sampleBytes))
 	return Sample{name: name, head: string(head), whole: len(head) <= maxKeyFile}
 }
 
@@ -105,8 +106,10 @@ func (s Sample) isDataIn(folder func() *regexp.Regexp) bool {
 
 // IsSecret reports whether the file looks like a private key or credentials.
 func (s Sample) IsSecret() bool {
-	byName := s.named(secretName) || s.isDataIn(secretFolder) || s.named(variablesName) && assignment().MatchString(s.head)
-	if byName && !templateName().MatchString(path.Base(s.name)) && !s.isPublicKey() {
+	certain := s.named(secretName) || s.named(variablesName) && assignment().MatchString(s.head)
+	suspicious := s.named(suspiciousName) || s.isDataIn(secretFolder)
+	byName := certain || suspicious && !s.isHarmless()
+	if byName && !s.isPage() && !templateName().MatchString(path.Base(s.name)) && !s.isPublicKey() {
 		return true
 	}
 	mayHoldKey := s.whole && (strings.Contains(s.head, "PRIVATE KEY") || strings.Contains(s.head, "AKIA"))
@@ -131,11 +134,13 @@ func (s Sample) IsBackup() bool {
 	if s.named(archiveName) && !downloadName().MatchString(base) && (backupName().MatchString(base) || backupFolder().MatchString(s.name)) {
 		return true
 	}
-	return s.named(dumpName) || s.named(databaseName) || s.isDataIn(backupFolder) || strings.HasPrefix(s.head, "PGDMP")
+	byName := s.named(dumpName) || s.named(databaseName) || s.isDataIn(backupFolder)
+	return byName && !s.isPage() || strings.HasPrefix(s.head, "PGDMP")
 }
 
 // IsPHP tells config.php.inc from a saved page such as post.php.html by its content.
 func (s Sample) IsPHP() bool {
 	base := strings.ToLower(path.Base(s.name))
-	return s.named(phpName) || (strings.Contains(base, ".php") || strings.Contains(base, ".phtml")) && phpText().MatchString(s.head)
+	mentionsPHP := strings.Contains(base, ".php") || strings.Contains(base, ".phtml")
+	return s.named(phpName) && !s.isPage() || mentionsPHP && phpText().MatchString(s.head)
 }

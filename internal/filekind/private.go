@@ -10,6 +10,9 @@ import (
 	"github.com/covey-dev/covey/internal/textfile"
 )
 
+// Secret is how [Private] describes a key or credentials.
+const Secret = "a secret"
+
 // maxServerFile is the size up to which another server's settings are searched for a password. A larger file may hide one.
 const maxServerFile = 1 << 20
 
@@ -21,28 +24,31 @@ var (
 	urlPath = lazy(`/[\w.*%-]*|\burl="[^"?]*`)
 )
 
-// Private describes a file that a public folder should not serve, as in "a database", or returns "". Both a deploy and
+// Private describes a file that a public folder or bucket should not serve, as in "a database", or returns "". Both a deploy and
 // the node that serves the file ask it. With an error, the description rests on the name and on the bytes before the error.
 func Private(name string, content io.Reader) (kind string, err error) {
-	limit := int64(SampleBytes)
-	isServerFile := serverFile().MatchString(name)
-	if isServerFile {
-		limit = maxServerFile + 1
-	}
-	raw, err := io.ReadAll(io.LimitReader(content, limit))
+	raw, err := io.ReadAll(io.LimitReader(content, BytesNeeded(name)))
 	switch s := Read(name, bytes.NewReader(raw)); {
 	case s.IsSecret():
-		kind = "a secret"
+		kind = Secret
 	case s.IsDatabase():
 		kind = "a database"
 	case s.IsBackup():
 		kind = "a dump or a backup"
 	case s.IsPHP():
 		kind = "a server's code"
-	case isServerFile && mayHavePassword(raw):
+	case serverFile().MatchString(name) && mayHavePassword(raw):
 		kind = "another server's settings, with passwords"
 	}
 	return kind, err
+}
+
+// BytesNeeded returns how much of a file [Private] reads.
+func BytesNeeded(name string) int64 {
+	if serverFile().MatchString(name) {
+		return maxServerFile + 1
+	}
+	return sampleBytes
 }
 
 func mayHavePassword(raw []byte) bool {

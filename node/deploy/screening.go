@@ -11,6 +11,7 @@ import (
 
 // A public route withholds the private files of a package if the route or the version is screened; package static does that.
 // With neither, the folder is served whole: its version may come from a build that did not store the owner's waivers.
+// A bucket has no version, so only its route counts.
 //
 // Screening every version would be simpler, but then any deploy would keep a cluster from being downgraded. So a route is
 // screened when it makes a folder public, and a version only if such a route may be unscreened. Whichever of the two
@@ -19,12 +20,13 @@ import (
 // ScreenRoute decides whether the definition t, which replaces old, is screened. old may be nil. A rollback must not call
 // it, so that a route returns as it was.
 func ScreenRoute(view *state.View, old, t *clusterpb.Trigger) {
-	if !publishesFolder(t) {
+	if !publishesFiles(t) {
 		return
 	}
 	files, before := t.GetRoute().GetFiles(), old.GetRoute().GetFiles()
-	sameFolder := publishesFolder(old) && old.GetFunction() == t.GetFunction() && before.GetDir() == files.GetDir()
-	files.Screened = before.GetScreened() || !sameFolder && canScreen(view)
+	sameFolder := old.GetFunction() == t.GetFunction() && before.GetDir() == files.GetDir()
+	wasPublic := publishesFiles(old) && sameFolder && before.GetBucket() == files.GetBucket()
+	files.Screened = before.GetScreened() || !wasPublic && canScreen(view)
 }
 
 // ScreenVersion decides whether a new version of a function is screened.
@@ -44,8 +46,12 @@ func ScreenVersion(view *state.View, app state.AppName, function string, cfg *cl
 	cfg.Screened = exposed && canScreen(view)
 }
 
+func publishesFiles(t *clusterpb.Trigger) bool {
+	return t.GetRoute().GetFiles() != nil && !trigger.NeedsCredentials(t)
+}
+
 func publishesFolder(t *clusterpb.Trigger) bool {
-	return t.GetRoute().GetFiles().GetDir() != "" && !trigger.NeedsCredentials(t)
+	return publishesFiles(t) && t.GetRoute().GetFiles().GetDir() != ""
 }
 
 // canScreen reports whether every node's build screens files. Until then, deploys go without, so that they work during an upgrade.

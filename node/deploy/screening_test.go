@@ -102,3 +102,21 @@ func TestNewCodeIsScreenedBehindARouteThatIsNot(t *testing.T) {
 		t.Error("the route has not returned as it was")
 	}
 }
+
+func TestARouteIsScreenedWhenItMakesABucketPublic(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	s.Node("a")
+	route := wire.TriggerSpec{Route: "GET /{path*}", Auth: "public", StaticBucket: "site/www"}
+	s.putTrigger("files", route)
+	member := s.View().Members()[0].WithFeatures(feature.Known())
+	s.Do(&clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: member}}})
+	route.StaticMaxAgeMS = 1000
+	if s.putTrigger("files", route); s.routeIsScreened() {
+		t.Error("a bucket that was public already would lose files")
+	}
+	route.StaticBucket = "site"
+	if s.putTrigger("files", route); !s.routeIsScreened() {
+		t.Error("a route that makes more objects public is not screened")
+	}
+}

@@ -99,9 +99,13 @@ func TestStaticFiles(t *testing.T) {
 			expect("GET", root+"/"+escape, 0, "")
 		}
 	}
-	for _, name := range []string{"prod.env", "a/id_rsa", "terraform.tfstate.backup", ".git/config"} {
+	for _, name := range []string{"prod.env", "a/id_rsa", "terraform.tfstate.backup", ".git/config", "backup/dump.sql", "shop.sqlite", "wp-config.php"} {
 		c.covey("object", "copy", filepath.Join(dir, "outside"), "files:public/"+name, "--data-dir", n.dir)
 		expect("GET", "/bucket/"+name, 404, "")
+	}
+	for name, content := range map[string]string{"intro.key": "PK\x03\x04", "guides/credentials.txt": `1:"$Sreact.fragment"`} {
+		c.covey("object", "copy", folder(t, "file", content)+"/file", "files:public/"+name, "--data-dir", n.dir)
+		expect("GET", "/bucket/"+name, 200, content)
 	}
 	// An object of this size is not stored inline.
 	check(t, os.WriteFile(filepath.Join(dir, "notes"), []byte(privateKey+strings.Repeat("\n", 8<<10)), 0o644))

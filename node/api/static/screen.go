@@ -1,7 +1,6 @@
 package static
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -72,20 +71,20 @@ func namesOf(dir, name string) (names []string, _ error) {
 	return names, nil
 }
 
-// screenObject returns fs.ErrNotExist if an object looks like a secret. name is its path below the route. Unlike a folder,
-// a bucket serves databases and dumps, because it is where people put downloads.
-func (s *Server) screenObject(ctx context.Context, in bucket.Bucket, o *bucket.Object, name, identity string) error {
-	return s.screen(ctx, fmt.Sprintf("object %q %s", name, identity), func() (withheld bool, _ error) {
-		content := s.buckets.Read(ctx, o, 0, min(o.GetBytes(), filekind.SampleBytes))
+// screenObject returns fs.ErrNotExist if an object looks private. name is its path below the route. A route that is not
+// screened withholds only secrets, because its visitors may rely on its other files.
+func (s *Server) screenObject(ctx context.Context, in bucket.Bucket, o *bucket.Object, name, identity string, screened bool) error {
+	return s.screen(ctx, fmt.Sprintf("object %q %t %s", name, screened, identity), func() (withheld bool, _ error) {
+		content := s.buckets.Read(ctx, o, 0, min(o.GetBytes(), filekind.BytesNeeded(name)))
 		defer content.Close() // read-only
-		head, err := io.ReadAll(content)
+		kind, err := filekind.Private(name, content)
 		if err != nil {
 			return false, fmt.Errorf("read a static file: %w", err)
 		}
-		if !filekind.Read(name, bytes.NewReader(head)).IsSecret() {
+		if kind == "" || !screened && kind != filekind.Secret {
 			return false, nil
 		}
-		s.log.Warn().Str("bucket", in.StoredName()).Str("file", o.Key).Str("looks_like", "a secret").
+		s.log.Warn().Str("bucket", in.StoredName()).Str("file", o.Key).Str("looks_like", kind).
 			Str("remedy", "to serve it, store it with the metadata publish: true").Msg("public route withholds a private file")
 		return true, nil
 	})

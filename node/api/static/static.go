@@ -181,7 +181,7 @@ func (s *Server) open(ctx context.Context, view *state.View, t *clusterpb.Trigge
 		if source == nil {
 			return nil, fs.ErrNotExist
 		}
-		return s.openObject(ctx, bucket.Of(source), prefix, name, public)
+		return s.openObject(ctx, bucket.Of(source), prefix, name, public, files.GetScreened())
 	}
 	// While an alias is split, pages of both versions ask for their assets.
 	var previous *state.Version
@@ -251,7 +251,7 @@ func (s *Server) digestOf(ctx context.Context, place string, f io.ReaderAt) ([]b
 	return s.digests.small(ctx, place, sha256.Size, hash)
 }
 
-func (s *Server) openObject(ctx context.Context, in bucket.Bucket, prefix, name string, public bool) (*file, error) {
+func (s *Server) openObject(ctx context.Context, in bucket.Bucket, prefix, name string, public, screened bool) (*file, error) {
 	o, err := s.buckets.Get(ctx, in, path.Join(prefix, name))
 	if errors.Is(err, bucket.ErrNotFound) || errors.Is(err, bucket.ErrBadKey) {
 		return nil, fs.ErrNotExist
@@ -263,7 +263,7 @@ func (s *Server) openObject(ctx context.Context, in bucket.Bucket, prefix, name 
 	}}
 	f := fileOf(in, o, content)
 	if public && o.GetMetadata()["publish"] != "true" {
-		if err := s.screenObject(ctx, in, o, name, f.identity); err != nil {
+		if err := s.screenObject(ctx, in, o, name, f.identity, screened); err != nil {
 			return nil, err
 		}
 	}
