@@ -1232,8 +1232,10 @@ type RangeResponse struct {
 	TotalBytes uint64 `protobuf:"varint,4,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`
 	// The revision that the witness had during the read, or 0 if it did not exist.
 	WitnessRevision uint64 `protobuf:"varint,5,opt,name=witness_revision,json=witnessRevision,proto3" json:"witness_revision,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The store's newest revision during the read. Every later write gets a greater one.
+	Revision      uint64 `protobuf:"varint,6,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RangeResponse) Reset() {
@@ -1297,6 +1299,13 @@ func (x *RangeResponse) GetTotalBytes() uint64 {
 func (x *RangeResponse) GetWitnessRevision() uint64 {
 	if x != nil {
 		return x.WitnessRevision
+	}
+	return 0
+}
+
+func (x *RangeResponse) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
 	}
 	return 0
 }
@@ -2697,14 +2706,15 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\awitness\x18\n" +
 	" \x01(\tR\awitness\x12\x14\n" +
 	"\x05group\x18\v \x01(\tR\x05group\x12\x16\n" +
-	"\x06failed\x18\f \x01(\bR\x06failed\"\xb2\x01\n" +
+	"\x06failed\x18\f \x01(\bR\x06failed\"\xce\x01\n" +
 	"\rRangeResponse\x12+\n" +
 	"\x05items\x18\x01 \x03(\v2\x15.covey.events.v1.ItemR\x05items\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x14\n" +
 	"\x05total\x18\x03 \x01(\x04R\x05total\x12\x1f\n" +
 	"\vtotal_bytes\x18\x04 \x01(\x04R\n" +
 	"totalBytes\x12)\n" +
-	"\x10witness_revision\x18\x05 \x01(\x04R\x0fwitnessRevision\"\x95\x01\n" +
+	"\x10witness_revision\x18\x05 \x01(\x04R\x0fwitnessRevision\x12\x1a\n" +
+	"\brevision\x18\x06 \x01(\x04R\brevision\"\x95\x01\n" +
 	"\x0eInspectRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x19\n" +
 	"\bsizes_of\x18\x02 \x01(\tR\asizesOf\x126\n" +

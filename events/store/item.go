@@ -195,6 +195,7 @@ func (st *Store) Range(req *eventspb.RangeRequest) (*eventspb.RangeResponse, err
 		keyspace := v.keyspace(req.GetKeyspace())
 		res.Total = keyspace.GetCount() - keyspace.GetAuxiliary()
 		res.TotalBytes = keyspace.GetBytes()
+		res.Revision = v.state().GetRevision()
 		if key := req.GetWitness(); key != "" {
 			res.WitnessRevision = v.item(keyspace.GetId(), key).GetItem().GetRevision()
 		}

@@ -596,6 +596,16 @@ components:
       in: query
       description: The number that errors give the body's first line. The default is 1.
       schema: {type: integer}
+    export.after:
+      name: after
+      in: query
+      description: The field next of the previous page.
+      schema: {type: string}
+    allow_changes:
+      name: allow_changes
+      in: query
+      description: On the first page, lets the export go on whatever is written. It may then hold a part of a transaction.
+      schema: {type: boolean}
     item.after:
       name: after
       in: query

@@ -35,8 +35,17 @@ func postLines[T any](ctx context.Context, c *Client, path string, lines []byte,
 }
 
 // ExportItems returns a page of a typed table. after is empty, or the Next of the previous page; see [Pages].
+// The pages show the table as it was at the first one. If a write prevents that, the error is [ErrConflict].
 func (c *Client) ExportItems(ctx context.Context, app, table, after string) (*wire.ExportPage, error) {
-	values := url.Values{}
+	return c.exportItems(ctx, app, table, after, url.Values{})
+}
+
+// ExportChangingItems is [Client.ExportItems], but shows each item as it is when its page is read.
+func (c *Client) ExportChangingItems(ctx context.Context, app, table, after string) (*wire.ExportPage, error) {
+	return c.exportItems(ctx, app, table, after, url.Values{"allow_changes": {"true"}})
+}
+
+func (c *Client) exportItems(ctx context.Context, app, table, after string, values url.Values) (*wire.ExportPage, error) {
 	setString(values, "after", after)
 	return get[wire.ExportPage](ctx, c, withQuery(appPath(app, "tables", table, "export"), values))
 }

@@ -25,6 +25,8 @@ const (
 	tableAttempts = 6
 	// tableTimeout limits each of those attempts.
 	tableTimeout = 2 * time.Minute
+	// exportAttempts is how often an export starts, if writes keep it from showing one moment.
+	exportAttempts = 3
 )
 
 // transfer sums up an import or an export.
@@ -51,14 +53,15 @@ func itemCount(n uint64) string {
 }
 
 func (g itemCommands) exportCommand() *cobra.Command {
-	return &cobra.Command{
+	var allowChanges bool
+	cmd := &cobra.Command{
 		Use: "export [APP/]NAME [FILE]", Short: "Write a typed table's items in DynamoDB's export format",
 		Long: `Write all items of a typed table as DynamoDB's JSON, with one {"Item":{...}} on each line.
 Without a FILE, or with -, they go to standard output. A FILE that ends in .gz is gzipped.
-The file appears only once it is complete.
+The items appear only once the export is complete. It needs the read scope.
 
-An export is not a snapshot: it may or may not have the writes that happen while it runs.
-It needs the read scope.`,
+An export shows the table as it was at one moment, and holds up no write. If an item is changed
+or deleted before the export has read it, the export starts again. It fails after three attempts.`,
 		Example: `  covey table export orders orders.json.gz
   covey table export orders | covey table import staging/orders -`,
 		Args: between(1, 2, "NAME and an optional FILE"), ValidArgsFunction: g.tableThenFiles(),
@@ -69,7 +72,7 @@ It needs the read scope.`,
 			}
 			sum := &transfer{App: app, Table: name}
 			started := time.Now()
-			err := g.writeExport(file, func(w io.Writer) error { return g.export(cmd.Context(), c, w, sum) })
+			err := g.exportTo(cmd.Context(), c, file, sum, allowChanges)
 			if err != nil {
 				return fmt.Errorf("export %s: %w", args[0], err)
 			}
@@ -82,6 +85,8 @@ It needs the read scope.`,
 			return g.printLine(sum, "%s", summary)
 		}),
 	}
+	cmd.Flags().BoolVar(&allowChanges, "allow-changes", false, "go on whatever is written meanwhile; the export may then hold a part of a transaction")
+	return cmd
 }
 
 // tableThenFiles completes a table as the first argument, and files as the others.
@@ -118,14 +123,47 @@ func (g itemCommands) writeExport(file string, write func(io.Writer) error) erro
 	})
 }
 
+// exportPages is [client.Client.ExportItems].
+type exportPages func(ctx context.Context, app, table, after string) (*wire.ExportPage, error)
+
+// exportTo writes the table that sum names to a file, or for - to standard output.
+func (g itemCommands) exportTo(ctx context.Context, c *client.Client, file string, sum *transfer, allowChanges bool) (err error) {
+	write := func(w io.Writer) error { return g.export(ctx, c.ExportItems, w, sum) }
+	if allowChanges {
+		return g.writeExport(file, func(w io.Writer) error { return g.export(ctx, c.ExportChangingItems, w, sum) })
+	} else if file == "-" {
+		write = allOrNothing(write) // the reader of a pipe would take a failed attempt for the table
+	}
+	for range exportAttempts {
+		*sum = transfer{App: sum.App, Table: sum.Table}
+		if err = g.writeExport(file, write); !errors.Is(err, client.ErrConflict) {
+			return err
+		}
+	}
+	return fmt.Errorf("%w; try again when the table is quieter, or pass --allow-changes", err)
+}
+
+// allOrNothing holds back what write produces until it has succeeded.
+func allOrNothing(write func(io.Writer) error) func(io.Writer) error {
+	return func(w io.Writer) error {
+		held := new(spool)
+		defer held.close()
+		if err := write(held); err != nil {
+			return err
+		}
+		_, err := io.Copy(w, held.reader())
+		return err
+	}
+}
+
 // export writes the table that sum names, and counts in it.
-func (g itemCommands) export(ctx context.Context, c *client.Client, w io.Writer, sum *transfer) error {
+func (g itemCommands) export(ctx context.Context, pages exportPages, w io.Writer, sum *transfer) error {
 	progress := g.meter()
 	defer progress.clear()
 	var lines []byte
 	for page, err := range client.Pages(client.All, func(after string, _ int) (*wire.ExportPage, error) {
 		return persist(ctx, func(ctx context.Context) (*wire.ExportPage, error) {
-			return c.ExportItems(ctx, sum.App, sum.Table, after)
+			return pages(ctx, sum.App, sum.Table, after)
 		})
 	}) {
 		if err != nil {

@@ -9,9 +9,12 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/covey-dev/covey/node/client"
@@ -59,6 +62,61 @@ func TestLargeImportKeepsItsOrderAndLineNumbers(t *testing.T) {
 		if lines, latest := strings.Count(out, "\n"), strings.Count(out, last); lines != keys || latest != keys {
 			t.Errorf("%s: %d lines, %d from the last round, want %d; %s", line, lines, latest, keys, errs)
 		}
+	}
+}
+
+func TestAnExportShowsOneMomentOrWritesNothing(t *testing.T) {
+	t.Parallel()
+	address, token, stop, err := startEvents(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stop()
+	covey := func(address, input, line string) (code int, stdout, stderr string) {
+		var out, errs strings.Builder
+		settings := map[string]string{"COVEY_ADDR": address, "COVEY_TOKEN": token}
+		code = Run(t.Context(), Env{Stdin: strings.NewReader(input), Stdout: &out, Stderr: &errs, LookupEnv: func(name string) (string, bool) {
+			value, set := settings[name]
+			return value, set
+		}}, strings.Fields(line))
+		return code, out.String(), errs.String()
+	}
+	const items = 14 // they fill two pages
+	var round, disturbances atomic.Int32
+	writeAll := func() {
+		var input strings.Builder
+		round.Add(1)
+		for id := range items {
+			fmt.Fprintf(&input, `{"Item":{"id":{"N":"%d"},"round":{"N":"%d"},"pad":{"S":"%s"}}}`+"\n", id, round.Load(), strings.Repeat("x", 100<<10))
+		}
+		if code, _, errs := covey(address, input.String(), "table import t - --yes"); code != ExitOK {
+			t.Error(errs)
+		}
+	}
+	covey(address, "", "table create t --key id:number")
+	writeAll()
+	node := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: strings.TrimPrefix(address, "http://")})
+	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Has("after") && disturbances.Add(-1) >= 0 {
+			writeAll()
+		}
+		node.ServeHTTP(w, r)
+	}))
+	defer front.Close()
+
+	disturbances.Store(exportAttempts - 1)
+	code, out, errs := covey(front.URL, "", "table export t")
+	latest := strings.Count(out, fmt.Sprintf(`"round":{"N":"%d"}`, round.Load()))
+	if code != ExitOK || latest != items || strings.Count(out, "\n") != items {
+		t.Errorf("with a quiet last attempt: exit code %d, and %d items of the last round; %s", code, latest, errs)
+	}
+	disturbances.Store(exportAttempts)
+	if code, out, errs := covey(front.URL, "", "table export t"); code == ExitOK || out != "" || !strings.Contains(errs, "--allow-changes") {
+		t.Errorf("without one: exit code %d, and %d bytes; %s", code, len(out), errs)
+	}
+	disturbances.Store(exportAttempts)
+	if code, out, errs := covey(front.URL, "", "table export t --allow-changes"); code != ExitOK || strings.Count(out, "\n") != items {
+		t.Errorf("with --allow-changes: exit code %d, and %d bytes; %s", code, len(out), errs)
 	}
 }
 

@@ -17,6 +17,8 @@ var (
 	ErrCanceled = errors.New("the transaction was canceled")
 	// ErrCondition is the error of a [Result] whose condition is false.
 	ErrCondition = errors.New("the condition is false")
+	// ErrChanged means that a scan can no longer show its [Moment]. A new scan may succeed.
+	ErrChanged = errdefs.New(errdefs.ErrConflict, "an item was changed or deleted before the export had read it, so the export would not show one moment")
 	// ErrTokenReused means that another transaction has had the same token within ten minutes.
 	ErrTokenReused = errdefs.New(errdefs.ErrConflict, "the client token was used for a different transaction")
 )

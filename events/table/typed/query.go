@@ -42,6 +42,8 @@ type Query struct {
 	Limit int
 	// WholeItems ignores Index.Include.
 	WholeItems bool
+	// Moment, if not nil, makes a scan of the whole table show one moment. Pass the same one for each page.
+	Moment *Moment
 }
 
 // Page is up to 1 MiB of items, in the order of their sort keys within each partition.
@@ -96,6 +98,7 @@ func (s *Store) readPage(ctx context.Context, t *Table, q Query) (Page, error) {
 		if req.GetWitness() != "" && res.GetWitnessRevision() != t.revision {
 			return Page{}, errConflict
 		}
+		q.Moment.begin(res)
 		reserved := hold.Bytes()
 		kept := page.Bytes
 		items, err := decodeAll(ctx, res.GetItems())
@@ -108,17 +111,24 @@ func (s *Store) readPage(ctx context.Context, t *Table, q Query) (Page, error) {
 			if item == nil {
 				return Page{}, fmt.Errorf("index %s of table %s has an entry without an item; remove the index and add it again", q.Index, t.Source.GetName())
 			}
-			item = t.project(q, item)
-			page.Items = append(page.Items, item)
-			page.Bytes += item.Size()
-			if len(page.Items) == q.Limit || page.Bytes >= pageBytes || read >= maxPageRead {
+			shown, err := q.Moment.admit(res.GetItems()[i])
+			if err != nil {
+				return Page{}, err
+			}
+			if shown {
+				item = t.project(q, item)
+				page.Items = append(page.Items, item)
+				page.Bytes += item.Size()
+			}
+			atLimit := q.Limit > 0 && len(page.Items) == q.Limit
+			if atLimit || page.Bytes >= pageBytes || read >= maxPageRead {
 				page.LastKey = t.position(q.Index, item)
 				return page, nil
 			}
 		}
 		hold.Give(max(hold.Bytes()-reserved-decodedGrowth*int64(page.Bytes-kept), 0)) // what the index leaves out
 		if !res.GetMore() || len(items) == 0 {
-			return page, nil
+			return page, q.Moment.end()
 		}
 	}
 }

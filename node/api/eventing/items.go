@@ -50,8 +50,9 @@ func (s *Items) Routes() []rest.Route {
 		{Method: "DELETE", Path: items + "/{key...}", Action: auth.Invoke, Handle: s.deleteItem, Params: "If-Match"},
 		// TableStatus returns the size of a typed table, and the state of its indexes.
 		{Method: "GET", Path: oneTable + "/status", Action: auth.Read, Handle: s.tableStatus, Out: wire.TableStatus{}},
-		// ExportItems returns a page of a typed table in DynamoDB's JSON export format.
-		{Method: "GET", Path: oneTable + "/export", Action: auth.Read, Handle: s.exportItems, Out: wire.ExportPage{}, Params: "item.after"},
+		// ExportItems returns a page of a typed table in DynamoDB's JSON export format. The pages show the table as it was at the
+		// first request. If a write makes that impossible, it answers 409, and the pages so far must be discarded.
+		{Method: "GET", Path: oneTable + "/export", Action: auth.Read, Handle: s.exportItems, Out: wire.ExportPage{}, Params: "export.after allow_changes"},
 		// ImportItems writes up to 8 MiB of lines in DynamoDB's JSON export format to a typed table. Of two lines with one
 		// key, the later wins. If a line is invalid, it answers 400 and writes nothing. It is safe to repeat.
 		{

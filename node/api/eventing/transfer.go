@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/go-json-experiment/json"
@@ -19,6 +20,7 @@ import (
 	"github.com/covey-dev/covey/events/table/typed"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/errdefs"
+	"github.com/covey-dev/covey/internal/textfile"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -33,6 +35,8 @@ const (
 	parallelChunks = 6
 	// importTimeout is how long an import's body may take to arrive, on top of its transfer time.
 	importTimeout = 30 * time.Second
+	// momentFormat begins the cursor of an export that shows one moment. The last key follows.
+	momentFormat = "at%d-%d-"
 )
 
 // exportLine is a line of DynamoDB's JSON export format.
@@ -44,9 +48,17 @@ func (s *Items) exportItems(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	_, page, err := s.scan(c, source, "", 0)
+	t, err := s.Typed.Open(c.R.Context(), source)
 	if err != nil {
 		return err
+	}
+	query, err := exportQuery(c, t)
+	if err != nil {
+		return err
+	}
+	page, err := s.Typed.Query(c.R.Context(), t, query)
+	if err != nil {
+		return requestError(err)
 	}
 	out := wire.ExportPage{Items: []stdjson.RawMessage{}}
 	for _, item := range page.Items {
@@ -61,8 +73,30 @@ func (s *Items) exportItems(c *rest.Request) error {
 	}
 	if page.LastKey != nil {
 		out.Next = typed.PlainJSON(page.LastKey.Plain())
+		if m := query.Moment; m.Known() {
+			out.Next = fmt.Sprintf(momentFormat, m.Revision, m.Left) + out.Next
+		}
 	}
 	return c.Reply(http.StatusOK, out)
+}
+
+// exportQuery returns the scan that a request begins or continues. The cursor carries its moment, so any node can serve the next page.
+func exportQuery(c *rest.Request, t *typed.Table) (query typed.Query, err error) {
+	q := c.Query()
+	after := q.Get("after")
+	if after == "" {
+		if !q.Bool("allow_changes") {
+			query.Moment = new(typed.Moment)
+		}
+		return query, q.Err
+	}
+	var m typed.Moment
+	if _, err := fmt.Sscanf(after, momentFormat, &m.Revision, &m.Left); err == nil {
+		query.Moment = &m
+		after = strings.TrimPrefix(after, fmt.Sprintf(momentFormat, m.Revision, m.Left))
+	}
+	query.After, err = t.Key.ParsePlain(after)
+	return query, requestError(err)
 }
 
 // importItems serves POST …/import.
@@ -150,6 +184,7 @@ func parseImport(t *typed.Table, body []byte, firstLine int) (puts []importedIte
 	number := firstLine - 1
 	for text := range bytes.Lines(body) {
 		number++
+		text = textfile.TrimMarks(text)
 		if len(bytes.TrimSpace(text)) == 0 {
 			continue
 		}
