@@ -131,7 +131,9 @@ func (e *Executor) evictLowest(extra bool, why eviction, helps func(*Spec) bool)
 		}
 		// Retry if a call has taken the instance in the meantime.
 		if in := victim.evict(why); in != nil {
-			e.memory.evicted(lowest)
+			if lowest != lastResort {
+				e.memory.evicted(lowest)
+			}
 			return in
 		}
 	}

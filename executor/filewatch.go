@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/covey-dev/covey/executor/sandbox"
@@ -69,19 +70,25 @@ func (w *fileWatch) used() bool {
 }
 
 // search updates w.found. It forgets a file that has gone, such as an upload on its way to a bucket.
-func (w *fileWatch) search() {
-	if w.found.Database == "" {
-		w.found = w.in.searchFiles()
-	}
+func (w *fileWatch) search() { w.found = w.in.searchFiles() }
+
+// searchFiles returns what a ready instance has written, and will lose. It notes the database for [instance.holdsData].
+func (in *instance) searchFiles() sandbox.Written {
+	found := in.writtenExcept(nil)
+	in.database.Store(&found.Database)
+	return found
 }
 
-// searchFiles returns what a ready instance has written, and will lose.
-func (in *instance) searchFiles() sandbox.Written {
+// writtenExcept searches the files. It leaves out the databases that match some patterns, or those of the version.
+func (in *instance) writtenExcept(temporary []string) sandbox.Written {
 	traits := in.spec.traits()
 	if in.written == nil || traits.CachesDatabases {
 		return sandbox.Written{}
 	}
-	q := sandbox.WrittenQuery{Began: in.began.Add(in.fetch), WorkDir: in.spec.Image || traits.WebServer, Volumes: in.volumes, Temporary: in.spec.Temporary}
+	q := sandbox.WrittenQuery{
+		Began: in.began.Add(in.fetch), WorkDir: in.spec.Image || traits.WebServer, Volumes: in.volumes,
+		Temporary: slices.Concat(in.spec.Temporary, temporary), Known: in.knownDatabase(),
+	}
 	if traits.WebServer {
 		q.Ready = in.readyAt
 	}

@@ -139,6 +139,7 @@ type instance struct {
 	woken     chan struct{}          // tells the supervisor that the instance has had a call
 	charged   atomic.Int64           // bytes of the memory budget; once it is ready, written under p.mu
 	modelHost atomic.Pointer[string] // see noteLookup
+	database  atomic.Pointer[string] // see knownDatabase
 	probing   atomic.Bool            // see replaceIfHung
 	cpu       cpuUse                 // guarded by pool.mu
 	kills     killCount

@@ -2,6 +2,7 @@ package executor
 
 import (
 	"context"
+	"math"
 	"slices"
 	"time"
 
@@ -45,6 +46,7 @@ func (e *Executor) maintainOnce() {
 	demand := &appDemand{apps: map[string]float64{}}
 	for _, p := range *e.pools.Load() {
 		p.readIdle(now)
+		p.searchExpired(now)
 		if p.maintain(now, apps, demand) {
 			unused = append(unused, p)
 		}
@@ -166,7 +168,7 @@ func (in *instance) keptLocked(now time.Time) bool {
 	p := in.p
 	unused := in.prewarmed && in.Calls() == 0 || now.Sub(in.lastUsed) >= keepalive.InUseFor(in.lastLocked())
 	requested := p.core.Counts().Ready <= p.minInstancesLocked(now) || in.spec.IdleTTL > now.Sub(in.lastUsed)
-	return in.idleLocked() && unused && !requested
+	return in.idleLocked() && unused && !requested && !in.holdsData()
 }
 
 // expiredLocked reports whether an idle instance has outlasted its TTL.
@@ -186,19 +188,34 @@ func (in *instance) expiredLocked(now time.Time) bool {
 		idle.TTL = min(idle.TTL, keepalive.DefaultTTL) // or each deploy would leave an instance behind for a long idleTTL
 	}
 	wanted := idle.Live && p.core.Counts().Ready <= p.wantedLocked(now) // it would only be prewarmed again
-	return !wanted && now.Sub(in.lastUsed) >= keepalive.TTL(idle)
+	return !wanted && !in.holdsData() && now.Sub(in.lastUsed) >= keepalive.TTL(idle)
 }
 
-// reapLocked stops the instances that have been idle for too long, down to the minimum.
-func (p *pool) reapLocked(now time.Time) {
-	p.discardIfAbandonedLocked(now)
-	least := max(p.minInstancesLocked(now), p.core.Keep(now))
-	var expired []*instance
+// surplusLocked returns the instances that have been idle for too long, and how many of all instances must stay.
+func (p *pool) surplusLocked(now time.Time) (expired []*instance, least int) {
+	least = max(p.minInstancesLocked(now), p.core.Keep(now))
 	for in := range p.instances {
 		if p.core.Counts().Ready > least && in.idleLocked() && in.expiredLocked(now) {
 			expired = append(expired, in)
 		}
 	}
+	return expired, least
+}
+
+// searchExpired searches the files of the instances that reapLocked is about to stop. The last periodic search may be older than their last call.
+func (p *pool) searchExpired(now time.Time) {
+	p.mu.Lock()
+	expired, _ := p.surplusLocked(now)
+	p.mu.Unlock()
+	for _, in := range expired {
+		in.searchFiles()
+	}
+}
+
+// reapLocked stops the instances that have been idle for too long, down to the minimum.
+func (p *pool) reapLocked(now time.Time) {
+	p.discardIfAbandonedLocked(now)
+	expired, least := p.surplusLocked(now)
 	slices.SortFunc(expired, func(a, b *instance) int { return a.lastUsed.Compare(b.lastUsed) })
 	for _, in := range expired {
 		if p.core.Counts().Ready > least && in.expiredLocked(now) { // it may have become the last
@@ -211,6 +228,9 @@ func (p *pool) reapLocked(now time.Time) {
 // are scaling out. Their long calls could otherwise take all the memory between two of its own.
 const inUseFor = 10 * time.Second
 
+// lastResort is the priority of an instance that holds data. It only makes room for a version that has no instance at all.
+const lastResort = math.MaxFloat64
+
 // idlePriority returns the keep-alive priority of the least recently used idle
 // instance. It returns false if no instance can be evicted.
 func (p *pool) idlePriority(extra bool) (float64, bool) {
@@ -219,6 +239,9 @@ func (p *pool) idlePriority(extra bool) (float64, bool) {
 	in := p.idlestLocked()
 	if in == nil || p.core.Counts().Ready <= p.minInstancesLocked(time.Now()) {
 		return 0, false
+	}
+	if in.holdsData() {
+		return lastResort, !extra
 	}
 	idleFor := time.Since(in.lastUsed)
 	inUse := in.Calls() > 0 && idleFor < inUseFor

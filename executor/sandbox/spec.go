@@ -220,6 +220,8 @@ type WrittenQuery struct {
 	Volumes []string
 	// Temporary has patterns for the names of databases that do not count; see [Written.DatabaseName].
 	Temporary []string
+	// Known is the [Written.Database] of an earlier search, or "". It counts for as long as it exists, even if it is no longer open.
+	Known string
 }
 
 // Written has the paths of files that will be lost with an instance. Either may be "".

@@ -72,6 +72,12 @@ func (p *Process) Written(q WrittenQuery) (found Written) {
 		return found
 	}
 	defer root.Close()
+	if q.Known != "" && !q.isTemporary(q.Known, workDirs) {
+		file := nameOfDatabase(q.Known, nil) // its journal goes when it is closed
+		if _, err := root.Lstat(file[1:]); err == nil {
+			return Written{Database: file, DatabaseName: nameOfDatabase(file, workDirs)}
+		}
+	}
 	theirs, _ := root.Stat(".")
 	if ours, _ := os.Stat("/"); theirs == nil || os.SameFile(ours, theirs) {
 		return found
