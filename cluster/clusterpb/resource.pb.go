@@ -688,8 +688,10 @@ func (x *EndedTrigger) GetPaused() bool {
 type Origin struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Empty if it is unknown.
-	Project       string `protobuf:"bytes,1,opt,name=project,proto3" json:"project,omitempty"`
-	Profile       string `protobuf:"bytes,2,opt,name=profile,proto3" json:"profile,omitempty"`
+	Project string `protobuf:"bytes,1,opt,name=project,proto3" json:"project,omitempty"`
+	Profile string `protobuf:"bytes,2,opt,name=profile,proto3" json:"profile,omitempty"`
+	// HOST:PATH of the folder from which a single function was deployed. Empty if it is unknown.
+	Folder        string `protobuf:"bytes,3,opt,name=folder,proto3" json:"folder,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -734,6 +736,13 @@ func (x *Origin) GetProject() string {
 func (x *Origin) GetProfile() string {
 	if x != nil {
 		return x.Profile
+	}
+	return ""
+}
+
+func (x *Origin) GetFolder() string {
+	if x != nil {
+		return x.Folder
 	}
 	return ""
 }
@@ -878,10 +887,11 @@ const file_cluster_clusterpb_resource_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05input\x18\x02 \x01(\tR\x05input\x12\x16\n" +
 	"\x06output\x18\x03 \x01(\tR\x06output\x12\x16\n" +
-	"\x06paused\x18\x04 \x01(\bR\x06paused\"<\n" +
+	"\x06paused\x18\x04 \x01(\bR\x06paused\"T\n" +
 	"\x06Origin\x12\x18\n" +
 	"\aproject\x18\x01 \x01(\tR\aproject\x12\x18\n" +
-	"\aprofile\x18\x02 \x01(\tR\aprofile\"\xaf\x01\n" +
+	"\aprofile\x18\x02 \x01(\tR\aprofile\x12\x16\n" +
+	"\x06folder\x18\x03 \x01(\tR\x06folder\"\xaf\x01\n" +
 	"\vLiveVersion\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x121\n" +

@@ -2287,11 +2287,13 @@ paths:
       x-experimental: true
   /v1/apps/{app}/tables/{table}/export:
     get:
+      description: The pages show the table as it was at the first request. If a write makes that impossible, it answers 409, and the pages so far must be discarded.
       operationId: exportItems
       parameters:
         - {$ref: '#/components/parameters/path.app'}
         - {in: path, name: table, required: true, schema: {type: string}}
-        - {$ref: '#/components/parameters/item.after'}
+        - {$ref: '#/components/parameters/export.after'}
+        - {$ref: '#/components/parameters/allow_changes'}
       responses:
         "200":
           content: {application/json: {schema: {$ref: '#/components/schemas/ExportPage'}}}
@@ -3672,6 +3674,11 @@ components:
       in: query
       name: after
       schema: {type: integer}
+    allow_changes:
+      description: On the first page, lets the export go on whatever is written. It may then hold a part of a transaction.
+      in: query
+      name: allow_changes
+      schema: {type: boolean}
     app: {description: Only this app., in: query, name: app, schema: {type: string}}
     arch:
       description: Selects one of several artifacts. The default is the first.
@@ -3763,6 +3770,11 @@ components:
       in: query
       name: executions
       schema: {type: boolean}
+    export.after:
+      description: The field next of the previous page.
+      in: query
+      name: after
+      schema: {type: string}
     failures:
       description: Also ends the wait once more than so many of the call's attempts have failed.
       in: query
@@ -4356,7 +4368,7 @@ components:
           description: For exec and wasm, send the output as the program writes it, with no limit on its size.
           type: boolean
         temporary_databases:
-          description: '`temporary_databases` has patterns of the database files that a web app may write, although they are lost with each instance.'
+          description: '`temporary_databases` has patterns of the database files that an instance may write, although they are lost with each instance.'
           items: {type: string}
           type: array
         timeout_ms:
@@ -4450,6 +4462,9 @@ components:
         fail_on:
           description: '`fail_on` is a threshold as in AdvisoryPolicy, for the functions that get no new version.'
           type: string
+        folder:
+          description: '`folder` is HOST:PATH of the description, with `only`. It comes back in a Predecessor. Send it only after a plan with RecordsFolder.'
+          type: string
         force: {description: '`force` plans a new version of every function.', type: boolean}
         functions: {additionalProperties: {$ref: '#/components/schemas/AppFunction'}, type: object}
         migration:
@@ -4465,6 +4480,9 @@ components:
           description: '`project` and `profile` say where the description comes from. A release from other ones than the last needs a confirmation. A project is REPOSITORY[:FOLDER]. An empty part is unknown, and matches any.'
           type: string
         prune: {description: '`prune` removes that function''s other triggers.', type: boolean}
+        replaces:
+          description: '`replaces` names a function that the one in `only` takes the place of. The release removes it, and its triggers pass to the new function or end. It has no effect if there is no such function.'
+          type: string
         secrets:
           description: '`secrets` names those that must exist, besides the ones that functions and connections name.'
           items: {type: string}
@@ -5145,7 +5163,7 @@ components:
           description: For exec and wasm, send the output as the program writes it, with no limit on its size.
           type: boolean
         temporary_databases:
-          description: '`temporary_databases` has patterns of the database files that a web app may write, although they are lost with each instance.'
+          description: '`temporary_databases` has patterns of the database files that an instance may write, although they are lost with each instance.'
           items: {type: string}
           type: array
         timeout_ms:
@@ -5693,7 +5711,7 @@ components:
           description: For exec and wasm, send the output as the program writes it, with no limit on its size.
           type: boolean
         temporary_databases:
-          description: '`temporary_databases` has patterns of the database files that a web app may write, although they are lost with each instance.'
+          description: '`temporary_databases` has patterns of the database files that an instance may write, although they are lost with each instance.'
           items: {type: string}
           type: array
         timeout_ms:
@@ -6022,7 +6040,7 @@ components:
           description: For exec and wasm, send the output as the program writes it, with no limit on its size.
           type: boolean
         temporary_databases:
-          description: '`temporary_databases` has patterns of the database files that a web app may write, although they are lost with each instance.'
+          description: '`temporary_databases` has patterns of the database files that an instance may write, although they are lost with each instance.'
           items: {type: string}
           type: array
         timeout_ms:
@@ -6617,6 +6635,10 @@ components:
       properties:
         app: {type: string}
         base: {description: '`base` identifies the state to which the steps apply.', type: string}
+        databases:
+          additionalProperties: {type: string}
+          description: '`databases` names, by function, a database file that would be lost with an instance. The cluster refuses such a release.'
+          type: object
         flags:
           additionalProperties: {items: {type: string}, type: array}
           description: '`flags` has [DeployRequest.`flags`] of each function''s live version, if that is known. `records_flags` means that every node takes that field.'
@@ -6625,8 +6647,15 @@ components:
           description: '`leftovers` names the running triggers that an earlier deploy of the function has made, that the description lacks, and that stay without [AppSpec.Prune].'
           items: {type: string}
           type: array
+        predecessors:
+          description: '`predecessors` lists the functions whose triggers would run beside the first ones of [AppSpec.Only]. If that function is one of them under a new name, plan again with [AppSpec.Replaces].'
+          items: {$ref: '#/components/schemas/Predecessor'}
+          type: array
         records_flags:
           description: '`flags` has [DeployRequest.`flags`] of each function''s live version, if that is known. `records_flags` means that every node takes that field.'
+          type: boolean
+        records_folder:
+          description: '`records_folder` means that the release would store [AppSpec.Folder].'
           type: boolean
         release:
           description: '`release` is the app''s current release once the plan is committed, and 0 before.'
@@ -6675,6 +6704,25 @@ components:
           description: '`versions` holds the interpreters'' versions by runtime, such as "3.11" for "python" and "20" for "nodejs". "python.release" has Python''s whole version, such as "3.11.2".'
           type: object
       required: [os, arch, nodes]
+      type: object
+    Predecessor:
+      description: Predecessor is a function that was deployed on its own, and has running triggers.
+      properties:
+        folder:
+          description: '`project` and `folder` are those of its AppSpec, as far as they are known.'
+          type: string
+        function: {type: string}
+        identical:
+          description: '`identical` means that it has the code and the settings of the new function.'
+          type: boolean
+        project:
+          description: '`project` and `folder` are those of its AppSpec, as far as they are known.'
+          type: string
+        same_events:
+          description: '`same_events` means that one of its deployed triggers has the schedule or the source of a new one.'
+          type: boolean
+        triggers: {items: {type: string}, type: array}
+      required: [function, triggers]
       type: object
     Preparation:
       description: Preparation describes a node that has been fetching, unpacking or compiling a version's code for some seconds.
@@ -6976,6 +7024,9 @@ components:
         fail_on:
           description: '`fail_on` is a threshold as in AdvisoryPolicy, for the functions that get no new version.'
           type: string
+        folder:
+          description: '`folder` is HOST:PATH of the description, with `only`. It comes back in a Predecessor. Send it only after a plan with RecordsFolder.'
+          type: string
         force: {description: '`force` plans a new version of every function.', type: boolean}
         functions: {additionalProperties: {$ref: '#/components/schemas/AppFunction'}, type: object}
         migration:
@@ -6994,6 +7045,9 @@ components:
           description: '`project` and `profile` say where the description comes from. A release from other ones than the last needs a confirmation. A project is REPOSITORY[:FOLDER]. An empty part is unknown, and matches any.'
           type: string
         prune: {description: '`prune` removes that function''s other triggers.', type: boolean}
+        replaces:
+          description: '`replaces` names a function that the one in `only` takes the place of. The release removes it, and its triggers pass to the new function or end. It has no effect if there is no such function.'
+          type: string
         secrets:
           description: '`secrets` names those that must exist, besides the ones that functions and connections name.'
           items: {type: string}

@@ -38,7 +38,7 @@ Data []string ` + "`json:\"data,omitempty\"`" + `
 KeyedHandlers []string ` + "`json:\"keyed_handlers,omitempty\"`" + `
 // KeylessHandlers lists its other handlers. A change asks before it moves one here.
 KeylessHandlers []string ` + "`json:\"keyless_handlers,omitempty\"`" + `
-// TemporaryDatabases has patterns of the database files that a web app may write, although they are lost with each instance.
+// TemporaryDatabases has patterns of the database files that an instance may write, although they are lost with each instance.
 TemporaryDatabases []string ` + "`json:\"temporary_databases,omitempty\"`" + `
 // Publish has patterns of the files that public routes may serve although they look private, such as "public/examples/**/*.sql".
 // They start at the top of the package.

@@ -43,6 +43,8 @@ type Instances struct {
 	retire   *query.Query[SecretChange, []executor.Holder]
 	handOver *query.Query[Handover, []executor.Key]
 
+	databases *query.Query[[]outgoing, map[string]string]
+
 	findings sync.Map // of this node's recent checks, by the version's nonce
 }
 
@@ -54,6 +56,7 @@ func NewInstances(cfg Config) *Instances {
 	s.proposal = query.New(cfg.Cluster, "StartProposal", query.Voter, query.Timeout, s.proposalHere)
 	s.advice = query.New(cfg.Cluster, "StartAdvice", query.Voter, query.Timeout, s.adviceHere)
 	s.database = query.New(cfg.Cluster, "StartDatabase", query.Voter, query.Timeout, s.databaseHere)
+	s.databases = query.New(cfg.Cluster, "LostDatabases", query.Member, searchTimeout, s.databasesHere)
 	s.progress = query.New(cfg.Cluster, "Preparations", query.Member, query.Timeout, s.progressHere)
 	s.warm = query.New(cfg.Cluster, "Warm", query.Voter, askTimeout, s.warmHere)
 	s.need = query.New(cfg.Cluster, "InstancesInUse", query.Voter, askTimeout, s.needHere)

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/internal/feature"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -16,6 +17,10 @@ func (p *planner) origin(spec *wire.AppSpec) {
 	replaced := p.replacedOrigins(spec)
 	last := cmp.Or(replaced...).GetProject()
 	own := &clusterpb.Origin{Project: completeProject(clip(spec.Project), last), Profile: clip(spec.Profile)}
+	p.RecordsFolder = spec.Only != "" && p.Before.RefuseFeatures(feature.Used(&clusterpb.Origin{Folder: "/"})) == nil
+	if p.RecordsFolder && len(spec.Folder) <= maxChangeBytes { // a part of it would name another folder
+		own.Folder = spec.Folder
+	}
 	p.Commit.Release.Origins = map[string]*clusterpb.Origin{spec.Only: own}
 	if len(p.Steps) == 0 {
 		return
@@ -60,28 +65,6 @@ func originIn(r *clusterpb.Release, function string) *clusterpb.Origin {
 		return r.GetOrigins()[""]
 	}
 	return own
-}
-
-// warnOfRename warns if the first deploy of a single function repeats the schedule of another one that may come from
-// the same folder. After a rename both would run. A route or a queue has only one owner, but a schedule conflicts with nothing.
-func (p *planner) warnOfRename(spec *wire.AppSpec, wanted []*clusterpb.Trigger) {
-	if originIn(p.last, spec.Only) != nil {
-		return
-	}
-	for _, old := range p.Before.Triggers(p.app) {
-		from := p.last.GetOrigins()[old.GetFunction()]
-		if from == nil || old.GetSchedule() == nil || old.GetPaused() {
-			continue
-		}
-		sameFolder := completeProject(from.GetProject(), spec.Project) == completeProject(spec.Project, from.GetProject())
-		repeats := func(t *clusterpb.Trigger) bool {
-			return !t.GetPaused() && t.GetSchedule().GetExpression() == old.GetSchedule().GetExpression()
-		}
-		if sameFolder && slices.ContainsFunc(wanted, repeats) {
-			p.warn("function %s also runs on the schedule %s; if %s replaces it, run `covey function delete %s/%[1]s --triggers`, or both will run",
-				old.GetFunction(), old.GetSchedule().GetExpression(), spec.Only, p.app)
-		}
-	}
 }
 
 // completeProject takes the unknown parts of a project, which is REPOSITORY[:FOLDER], from another.

@@ -72,6 +72,7 @@ type planner struct {
 	timeout  time.Duration        // replaces that of each function, if set
 	history  []*clusterpb.Release // newest first
 	last     *clusterpb.Release   // nil for a new app
+	replaced *state.Function      // see [wire.AppSpec.Replaces]; it may be nil
 	problems []error
 	// unavailable is the first error from facts. The request did not cause it, so verify returns it instead of the problems.
 	unavailable error
@@ -108,6 +109,7 @@ func PlanRelease(s Situation, spec *wire.AppSpec) (*Plan, error) {
 	if spec.Only == "" {
 		p.Commit.Release.Declared = slices.Sorted(maps.Keys(spec.Functions))
 	}
+	p.replaced = p.replacedFunction(spec)
 	p.RecordsFlags = recordsFlags(s.View)
 	p.needSecrets(spec.Secrets...)
 	triggers := p.parseTriggers(spec)
@@ -120,10 +122,13 @@ func PlanRelease(s Situation, spec *wire.AppSpec) (*Plan, error) {
 		p.reportFlags(name)
 	}
 	p.deployTriggers(spec, triggers)
-	if spec.Only == "" {
+	switch {
+	case spec.Only == "":
 		p.removeRest(spec, used)
-	} else {
-		p.warnOfRename(spec, triggers)
+	case p.replaced != nil:
+		p.removeFunction(p.replaced, p.unfinished(p.replaced))
+	default:
+		p.findPredecessors(spec, triggers)
 	}
 	// If the last release does not declare the job, its first run may have failed, so it runs even if nothing else changes.
 	undeclared := !slices.Contains(p.last.GetDeclared(), spec.Migration)
@@ -131,7 +136,11 @@ func PlanRelease(s Situation, spec *wire.AppSpec) (*Plan, error) {
 		p.step(wire.PlanStep{Action: "run", Kind: "migration", Name: spec.Migration}, "")
 	}
 	p.origin(spec)
-	return p.verify()
+	plan, err := p.verify()
+	if err != nil && p.unavailable == nil {
+		return nil, p.suggestReplacing(spec, err)
+	}
+	return plan, err
 }
 
 func clip(text string) string { return fmt.Sprintf("%.*s", maxChangeBytes, text) }

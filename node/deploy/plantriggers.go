@@ -35,7 +35,7 @@ func (p *planner) deployTriggers(spec *wire.AppSpec, wanted []*clusterpb.Trigger
 	var covered []*clusterpb.Trigger
 	for _, t := range p.Before.Triggers(p.app) {
 		_, listed := spec.Triggers[t.GetName()]
-		switch foreign := spec.Only != "" && t.GetFunction() != spec.Only; {
+		switch foreign := spec.Only != "" && t.GetFunction() != spec.Only && !p.replaces(t.GetFunction()); {
 		case foreign && listed:
 			p.bad("trigger %s/%s already belongs to function %s; choose another name", p.app, t.GetName(), trigger.Target(t))
 		case !foreign:
@@ -53,7 +53,7 @@ func (p *planner) deployTriggers(spec *wire.AppSpec, wanted []*clusterpb.Trigger
 		p.fail(CheckSchedule(namesake, wanted[i], p.now))
 	}
 	for _, t := range p.triggers(covered, wanted) {
-		if spec.Only != "" && !spec.Prune {
+		if spec.Only != "" && !spec.Prune && !p.replaces(t.GetFunction()) {
 			stays := ""
 			if accessOf(t) == "public" {
 				stays = ", and stays public"

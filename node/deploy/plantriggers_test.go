@@ -6,7 +6,6 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state/statetest"
-	"github.com/covey-dev/covey/node/client/wire"
 )
 
 func TestPlanWarnsOfAStartBeforeTheRetention(t *testing.T) {
@@ -45,44 +44,6 @@ func TestDurableFunctionOnAnyOrderedSourceWarns(t *testing.T) {
 		}
 		if got := DurableWarnings(c.View(), on); (len(got) == 1) != ordered {
 			t.Errorf("on a %s: %q", kind, got)
-		}
-	}
-}
-
-func TestNewFunctionThatRepeatsAScheduleOfItsFolderGetsAWarning(t *testing.T) {
-	t.Parallel()
-	file := func(name, project, schedule string) *wire.AppSpec {
-		spec := functionFile(name, 1)
-		spec.Project = project
-		spec.Triggers[name+".cron"] = wire.TriggerSpec{Function: name, Schedule: schedule}
-		return spec
-	}
-	const hourly = "0 * * * *"
-	for _, c := range []struct {
-		name, first, second, schedule string
-		paused, warns                 bool
-	}{
-		{name: "a rename", first: "acme/all:api", second: "acme/all:api", schedule: hourly, warns: true},
-		{name: "no Git", schedule: hourly, warns: true},
-		{name: "another folder", first: "acme/all:api", second: "acme/all:mail", schedule: hourly},
-		{name: "another schedule", schedule: "5 * * * *"},
-		{name: "a pause", schedule: hourly, paused: true},
-	} {
-		s := newShop(t)
-		s.deploy(file("old", c.first, hourly))
-		s.deploy(functionFile("other", 2))
-		s.pause("old.cron", c.paused)
-		warns := func() bool {
-			p, err := PlanRelease(s.situation(), file("new", c.second, c.schedule))
-			s.must(err)
-			return strings.Contains(strings.Join(p.Warnings, "\n"), "covey function delete shop/old")
-		}
-		if warns() != c.warns {
-			t.Errorf("%s: a warning is wanted: %t", c.name, c.warns)
-		}
-		s.deploy(file("new", c.second, c.schedule))
-		if warns() {
-			t.Errorf("%s: the second deploy has a warning", c.name)
 		}
 	}
 }

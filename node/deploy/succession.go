@@ -115,12 +115,13 @@ func (p *planner) lineageOf(t *clusterpb.Trigger) string {
 // replacementOf identifies the events of a trigger whose function this deploy removes or adds, and returns "" for
 // others. Two such triggers look like a rename of both function and trigger, which the user must confirm.
 func (p *planner) replacementOf(t *clusterpb.Trigger) string {
-	declared := p.Commit.GetRelease().GetDeclared()
-	if p.rollsBack() || len(declared) == 0 || !hasPosition(t) {
+	if p.rollsBack() || !hasPosition(t) {
 		return ""
 	}
+	declared := p.Commit.GetRelease().GetDeclared()
 	existed := p.Before.Function(p.app, state.FunctionName(t.GetFunction())) != nil
-	if existed == slices.Contains(declared, t.GetFunction()) {
+	comesOrGoes := len(declared) > 0 && existed != slices.Contains(declared, t.GetFunction())
+	if !comesOrGoes && p.replaced == nil {
 		return ""
 	}
 	return "events " + state.InputOf(t) + " " + filterOf(t)
@@ -129,7 +130,7 @@ func (p *planner) replacementOf(t *clusterpb.Trigger) string {
 // takeover describes what a deploy must confirm if t shares only its source with old. Otherwise it returns "".
 func (p *planner) takeover(old, t *clusterpb.Trigger) string {
 	related := old.GetName() == t.GetName() || state.OutputOf(old) == state.OutputOf(t)
-	if related || p.replacementOf(old) == "" {
+	if related || p.replacementOf(old) == "" || p.replaced != nil { // to name the replaced function is to confirm it
 		return ""
 	}
 	return fmt.Sprintf("trigger %s with %s, so that %s gets the position and backlog of %s", old.GetName(), t.GetName(), t.GetFunction(), old.GetFunction())

@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/project"
+	"github.com/covey-dev/covey/project/builder"
 	"github.com/covey-dev/covey/project/manifest"
 )
 
@@ -28,6 +31,27 @@ func (r *Release) compareData(ctx context.Context) error {
 			if risk := dataRisk(live, s, r.Spec.Functions[s.Name].Data); risk != "" {
 				r.Risks = append(r.Risks, risk)
 			}
+		}
+	}
+	return nil
+}
+
+// keepDatabases refuses a plan that would delete an instance's database file. The cluster checks that again with the commit.
+func (r *Release) keepDatabases() error {
+	if r.KeepLive {
+		return nil
+	}
+	for _, function := range slices.Sorted(maps.Keys(r.Plan.Databases)) {
+		file := r.Plan.Databases[function]
+		loss := fmt.Sprintf("an instance of %s has the database file %.200q, which this deploy would delete; save its data through the function", function, file)
+		src := r.sourceOf(function)
+		if src == nil {
+			return project.Inputf("%s, and then run `covey function delete %s/%s`", loss, r.App, function)
+		}
+		hazard := builder.DatabaseHazard(file)
+		hazard.Reason = loss + ", and keep it in a table, a bucket or PostgreSQL"
+		if err := src.Refuse(hazard); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -15,15 +15,19 @@ func gitCommit(ctx context.Context, dir string) string {
 
 // project returns the Project of the spec. It is the same in every clone, whatever its place, protocol and credentials.
 func (c *Config) project(ctx context.Context) string {
-	dir := c.File.Dir
-	if dir == "" && len(c.Sources) > 0 {
-		dir = c.Sources[0].Dir
-	}
-	project := Project(ctx, dir)
+	project := Project(ctx, c.folder())
 	if c.Named || c.File.Dir == "" {
 		project, _, _ = strings.Cut(project, ":")
 	}
 	return project
+}
+
+// folder returns the folder of covey.yaml, or else that of the function.
+func (c *Config) folder() string {
+	if c.File.Dir == "" && len(c.Sources) > 0 {
+		return c.Sources[0].Dir
+	}
+	return c.File.Dir
 }
 
 // Project returns REPOSITORY:FOLDER for the covey.yaml in dir, or "" outside Git.

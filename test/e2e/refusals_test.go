@@ -2,11 +2,13 @@ package e2e
 
 import (
 	"archive/zip"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -110,12 +112,59 @@ http.server.HTTPServer(("", int(os.environ["PORT"])), http.server.SimpleHTTPRequ
 	o.do("deploy --no-check %s", project("env: {FILES: old.db}"))
 	o.do("function update shop --timeout 1m")
 	o.do("restart shop")
-	o.do("deploy --yes %s", project(""))
+	o.expect(false, "waive: ['database:old.db']", "deploy --yes %s", project(""))
+	o.do("deploy --yes %s", project("waive: database:old.db"))
 	o.do("rollback --app default --yes")
 	o.expect(true, "FILES", "function show shop")
 	if got := (site{c.nodes[0].api, "/app/default"}).do("GET", "", nil); !strings.Contains(got, "open") {
 		t.Errorf("after the rollback: %s", got)
 	}
+}
+
+func TestIntegrationADeployKeepsADatabaseThatACallHasWritten(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	c, o := pythonCluster(t)
+	const code = `
+import contextlib, os, sqlite3
+def handler(event, context):
+    if event == "clear":
+        return os.remove("/tmp/shop.db")
+    with contextlib.closing(sqlite3.connect("/tmp/shop.db")) as db, db:
+        db.execute("create table if not exists orders(id)")
+        db.execute("insert into orders values(1)")
+        return "%d orders" % db.execute("select count(*) from orders").fetchone()
+`
+	const shop = "name: shop\nmaxInstances: 1\n"
+	project := func(edit int, settings string) string {
+		return folder(t, "main.py", fmt.Sprint(code, "# ", edit), "covey.yaml", settings)
+	}
+	o.do("deploy %s", project(1, shop))
+	o.expect(true, "1 orders", "invoke shop -d 1")
+	o.expect(false, "waive: ['database:/tmp/shop.db']", "deploy --yes --no-check %s", project(2, shop))
+	o.expect(false, "covey function delete default/shop", "deploy --yes %s", project(2, "app: default\nfunctions: {store: {code: main.py}}"))
+	o.do("deploy --keep-live %s", project(2, shop))
+
+	// The cluster refuses it too, whichever way a program deploys.
+	api := c.client()
+	next, err := api.Version(t.Context(), "default", "shop", 2)
+	check(t, err)
+	_, direct := api.Deploy(t.Context(), "default", "shop", wire.DeployRequest{FunctionSpec: next.Spec})
+	spec := wire.AppSpec{Only: "shop", Functions: map[string]wire.AppFunction{"shop": {Version: 2}}}
+	plan, err := api.PlanRelease(t.Context(), "default", spec)
+	check(t, err)
+	_, released := api.CreateRelease(t.Context(), "default", wire.ReleaseRequest{AppSpec: spec, Base: plan.Base})
+	for _, err := range []error{direct, released} {
+		if !strings.Contains(fmt.Sprint(err), `has the database file "/tmp/shop.db"`) {
+			t.Errorf("got %v", err)
+		}
+	}
+	o.expect(true, "2 orders", "invoke shop -d 1")
+
+	o.do(`invoke shop -d "clear"`)
+	o.do("deploy %s", project(3, shop))
+	o.expect(true, "1 orders", "invoke shop -d 1")
+	o.do("deploy %s", project(3, shop+"waive: database:/tmp/*.db"))
 }
 
 func TestIntegrationACommandCannotPublishWhatADeployWouldRefuse(t *testing.T) {

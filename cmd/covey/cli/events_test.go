@@ -88,6 +88,10 @@ func (noInstances) PrepareSharedLayer(context.Context, string) error { return ni
 
 func (noInstances) Warm(context.Context, *state.View, deployment.Move) {}
 
+func (noInstances) LostDatabases(context.Context, *state.View, *state.View, state.AppName) map[string]string {
+	return nil
+}
+
 func (noInstances) CheckStart(context.Context, *state.View, *state.Version, []*state.Member) (deployment.Checked, error) {
 	return deployment.Checked{}, nil
 }

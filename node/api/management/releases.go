@@ -117,6 +117,7 @@ func (s *Releases) plan(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
+	p.Databases = s.Deployer.Instances.LostDatabases(c.R.Context(), p.Before, p.After, now.App)
 	return c.Reply(http.StatusOK, p.Plan)
 }
 
@@ -149,6 +150,9 @@ func (s *Releases) create(c *rest.Request) error {
 	p.Commit.Release.Commit = fmt.Sprintf("%.80s", in.Commit)
 	if !in.NoCheck {
 		s.warm(c, p)
+	}
+	if err := s.Deployer.KeepDatabases(c.R.Context(), p.Before, p.After, now.App); err != nil { // last, since the old instances still serve
+		return err
 	}
 	return s.commit(c, p)
 }

@@ -30,6 +30,11 @@ type AppSpec struct {
 	// last needs a confirmation. A project is REPOSITORY[:FOLDER]. An empty part is unknown, and matches any.
 	Project string `json:"project,omitempty"`
 	Profile string `json:"profile,omitempty"`
+	// Folder is HOST:PATH of the description, with Only. It comes back in a [Predecessor]. Send it only after a plan with RecordsFolder.
+	Folder string `json:"folder,omitempty"`
+	// Replaces names a function that the one in Only takes the place of. The release removes it, and its triggers pass to
+	// the new function or end. It has no effect if there is no such function.
+	Replaces string `json:"replaces,omitempty"`
 }
 
 // AppFunction is a function of an [AppSpec].
@@ -63,10 +68,30 @@ type Plan struct {
 	// Leftovers names the running triggers that an earlier deploy of the function has made, that the description lacks,
 	// and that stay without [AppSpec.Prune].
 	Leftovers []string `json:"leftovers,omitempty"`
+	// Predecessors lists the functions whose triggers would run beside the first ones of [AppSpec.Only]. If that function
+	// is one of them under a new name, plan again with [AppSpec.Replaces].
+	Predecessors []Predecessor `json:"predecessors,omitempty"`
+	// RecordsFolder means that the release would store [AppSpec.Folder].
+	RecordsFolder bool `json:"records_folder,omitempty"`
+	// Databases names, by function, a database file that would be lost with an instance. The cluster refuses such a release.
+	Databases map[string]string `json:"databases,omitempty"`
 	// Restores is the release that a rollback returns to.
 	Restores uint64 `json:"restores,omitempty"`
 	// Release is the app's current release once the plan is committed, and 0 before.
 	Release uint64 `json:"release,omitempty"`
+}
+
+// Predecessor is a function that was deployed on its own, and has running triggers.
+type Predecessor struct {
+	Function string `json:"function"`
+	// Project and Folder are those of its [AppSpec], as far as they are known.
+	Project  string   `json:"project,omitempty"`
+	Folder   string   `json:"folder,omitempty"`
+	Triggers []string `json:"triggers"`
+	// SameEvents means that one of its deployed triggers has the schedule or the source of a new one.
+	SameEvents bool `json:"same_events,omitempty"`
+	// Identical means that it has the code and the settings of the new function.
+	Identical bool `json:"identical,omitempty"`
 }
 
 // PlanStep changes one part of an app.
