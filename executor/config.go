@@ -259,6 +259,8 @@ type Spec struct {
 	Network netpolicy.Policy
 	// Source is the version itself, for the hooks in Config.
 	Source *state.Version
+	// Job means that each call is a job.
+	Job bool
 	// Temporary is [sandbox.WrittenQuery.Temporary].
 	Temporary []string
 	// Revision makes the executor gracefully replace instances whose Secrets.Revision is lower.

@@ -20,8 +20,8 @@ func (e *Executor) Database(key Key, temporary []string) string {
 	return ""
 }
 
-// keepsFiles reports whether a later call can expect the files of an earlier one. A program that runs once for each call cannot.
-func (in *instance) keepsFiles() bool { return !in.spec.traits().ProcessPerCall() }
+// keepsFiles reports whether a later call can expect the files of an earlier one. A job cannot, and neither can a program that runs once for each call.
+func (in *instance) keepsFiles() bool { return !in.spec.Job && !in.spec.traits().ProcessPerCall() }
 
 // knownDatabase returns the path of the database that the latest search has found, or "".
 func (in *instance) knownDatabase() string {

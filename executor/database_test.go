@@ -26,7 +26,8 @@ func TestAnIdleInstanceWithADatabaseStaysUntilItIsReplaced(t *testing.T) {
 	onFakes(t, withDatabase(&exists), func(t *testing.T, r *rig) {
 		brief := func(s *Spec) { s.IdleTTL = 2 * time.Second }
 		shop, cache := named("shop", brief), named("cache", brief, func(s *Spec) { s.Temporary = []string{"shop.db"} })
-		for _, spec := range []*Spec{shop, cache} {
+		job := named("job", brief, func(s *Spec) { s.Job = true })
+		for _, spec := range []*Spec{shop, cache, job} {
 			if err := r.call(t.Context(), spec, "r"); err != nil {
 				t.Fatal(err)
 			}
@@ -34,8 +35,8 @@ func TestAnIdleInstanceWithADatabaseStaysUntilItIsReplaced(t *testing.T) {
 		time.Sleep(1500 * time.Millisecond) // after the first search, and the instances expire before the second
 		exists.Store(true)
 		time.Sleep(time.Minute)
-		if r.Load(shop.Key).Instances != 1 || r.Load(cache.Key).Instances != 0 {
-			t.Errorf("shop has %+v, and cache %+v", r.Load(shop.Key), r.Load(cache.Key))
+		if r.Load(shop.Key).Instances != 1 || r.l.living() != 1 {
+			t.Errorf("shop has %+v, and %d instances are left", r.Load(shop.Key), r.l.living())
 		}
 		if found, waived := r.Database(shop.Key, nil), r.Database(shop.Key, []string{"shop.db"}); found != "shop.db" || waived != "" {
 			t.Errorf("found %q, and with a waiver %q", found, waived)

@@ -35,7 +35,7 @@ type outgoing struct {
 	Temporary []string
 }
 
-// outgoingVersions returns the versions of an app that lose their last alias. A job's instance has only its own files.
+// outgoingVersions returns the versions of an app that lose their last alias.
 func outgoingVersions(before, after *state.View, app state.AppName) (all []outgoing) {
 	for _, f := range before.Functions(app) {
 		next := after.Function(app, f.Name)
@@ -45,7 +45,7 @@ func outgoingVersions(before, after *state.View, app state.AppName) (all []outgo
 		}
 		for _, v := range f.Versions {
 			stays := next != nil && next.Aliased(v.Key.Number)
-			if f.Aliased(v.Key.Number) && !stays && !v.Config.GetJob() {
+			if f.Aliased(v.Key.Number) && !stays {
 				all = append(all, outgoing{invoke.KeyOf(v.Key), temporary})
 			}
 		}

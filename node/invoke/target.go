@@ -185,6 +185,7 @@ func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor
 		HealthHost:     c.GetHealthHost(),
 		SingleVersion:  c.GetSingleVersion(),
 		Sessions:       hasSessions(ver),
+		Job:            c.GetJob(),
 		Temporary:      c.GetTemporaryDatabases(),
 		Concurrency:    int(c.GetConcurrency()),
 		Shareable:      shareable(c),

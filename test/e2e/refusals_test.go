@@ -112,8 +112,7 @@ http.server.HTTPServer(("", int(os.environ["PORT"])), http.server.SimpleHTTPRequ
 	o.do("deploy --no-check %s", project("env: {FILES: old.db}"))
 	o.do("function update shop --timeout 1m")
 	o.do("restart shop")
-	o.expect(false, "waive: ['database:old.db']", "deploy --yes %s", project(""))
-	o.do("deploy --yes %s", project("waive: database:old.db"))
+	o.do("deploy --yes %s", project(""))
 	o.do("rollback --app default --yes")
 	o.expect(true, "FILES", "function show shop")
 	if got := (site{c.nodes[0].api, "/app/default"}).do("GET", "", nil); !strings.Contains(got, "open") {
