@@ -19,7 +19,7 @@ func TestKeysThatLookLikePathsStayDistinct(t *testing.T) {
 	if _, err := cl.PutSource(t.Context(), "default", "table", "t", wire.SourceSpec{}, 0); err != nil {
 		t.Fatal(err)
 	}
-	keys := []string{"a", "a/", "a/b", "a/b/", "a%2Fb", "a?b"}
+	keys := []string{"a", "a/", "a/b", "a/b/", "a%2Fb", "a?b", "a//b", "/a", ".", "..", "a/../b", "../../../../functions/f", "a\nb", "https://shop.example/cart?id=7#top"}
 	for _, key := range keys {
 		if _, err := cl.PutItem(t.Context(), "default", "t", key, []byte(key), client.ItemWrite{}); err != nil {
 			t.Fatalf("put %q: %v", key, err)
@@ -29,6 +29,14 @@ func TestKeysThatLookLikePathsStayDistinct(t *testing.T) {
 		if value, _, err := cl.Item(t.Context(), "default", "t", key); err != nil || string(value) != key {
 			t.Errorf("item %q = %q, %v", key, value, err)
 		}
+	}
+	for _, key := range keys {
+		if err := cl.DeleteItem(t.Context(), "default", "t", key, client.ItemWrite{}); err != nil {
+			t.Errorf("delete %q: %v", key, err)
+		}
+	}
+	if left, err := cl.Items(t.Context(), "default", "t", "", "", 0); err != nil || len(left.Items) > 0 {
+		t.Errorf("the table still has %+v, %v", left, err)
 	}
 }
 

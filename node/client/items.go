@@ -14,9 +14,9 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// itemPath returns the path of an item. Slashes in key are not escaped.
+// itemPath returns the path of an item. Its key is one segment, so that no proxy resolves its slashes and dots.
 func itemPath(app, table, key string) string {
-	return appPath(app, append([]string{"tables", table, "items"}, strings.Split(key, "/")...)...)
+	return appPath(app, "tables", table, "items") + "/" + strings.ReplaceAll(url.PathEscape(key), ".", "%2E")
 }
 
 // ItemWrite holds write options. The zero value writes unconditionally with the table's

@@ -4,17 +4,13 @@ import (
 	"bufio"
 	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
-	"path"
 	"strings"
 
-	"github.com/go-json-experiment/json/jsontext"
 	"github.com/spf13/cobra"
 
 	"github.com/covey-dev/covey/events"
-	"github.com/covey-dev/covey/events/table/typed"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -127,7 +123,7 @@ JSON object, or the bare value if the table has no sort key. Write a binary valu
 		Example: "  covey item get users:ann\n  covey item get 'orders:{\"buyer\":\"ann\",\"placed\":3}'",
 		Args:    exactly(1, "NAME:KEY"), ValidArgsFunction: g.sourceNames("table"),
 		RunE: g.eachEntry(g.parseKey, func(cmd *cobra.Command, c *client.Client, e entry) error {
-			value, _, err := c.Item(cmd.Context(), e.app, e.source, keyForPath(cmd.Context(), c, e))
+			value, _, err := c.Item(cmd.Context(), e.app, e.source, e.key)
 			if err != nil {
 				return err
 			}
@@ -135,28 +131,6 @@ JSON object, or the bare value if the table has no sort key. Write a binary valu
 			return err
 		}),
 	}
-}
-
-// keyForPath hides the slashes of a typed table's key in JSON escapes, if a node would refuse it as a
-// path, as it does a URL. It returns any other key unchanged.
-func keyForPath(ctx context.Context, c *client.Client, e entry) string {
-	if path.Clean("/"+e.key) == "/"+e.key {
-		return e.key
-	}
-	source, err := c.Source(ctx, e.app, "table", e.source)
-	if err != nil { // the request for the item reports it
-		return e.key
-	}
-	key, _ := typed.ParseKey(source.Key) // nil for a plain table
-	object := jsontext.Value(e.key)
-	isObject := object.Kind() == '{' && object.Format() == nil // Format turns \/ into /
-	if key == nil || !isObject && len(key) > 1 {
-		return e.key
-	}
-	if !isObject {
-		object, _ = json.Marshal(map[string]string{key[0].Name: e.key}) // strings always encode
-	}
-	return strings.ReplaceAll(string(object), "/", `\u002f`)
 }
 
 // writeFlags registers the flag for conditional writes.
