@@ -1,6 +1,7 @@
 package events
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -8,6 +9,15 @@ import (
 
 // maxCause limits a cause, in bytes.
 const maxCause = 160
+
+// unspaced has the scripts that put no space between words, with their punctuation.
+const unspaced = `\p{Han}\p{Thai}\x{3000}-\x{30ff}，：；（）！？`
+
+var numberedWord = regexp.MustCompile(`[^` + unspaced + `]*\p{Nd}[^` + unspaced + `]*`)
+
+// MaskNumbers replaces a word that has a digit with #. In a language such as Chinese, where a whole sentence has no space,
+// the text around the number stays.
+func MaskNumbers(word string) string { return numberedWord.ReplaceAllLiteralString(word, "#") }
 
 // CauseOf reduces the stored reason of a failure to what it shares with others of its kind: the first line of the last
 // error, with # for each word that has a digit. errorType is set if the handler has raised that error.
@@ -23,7 +33,7 @@ func CauseOf(reason string) (cause, errorType string) {
 	for i, word := range words {
 		isStatus := i > 0 && slices.Contains([]string{"status", "HTTP"}, words[i-1]) && len(strings.TrimRight(word, ",:;.")) == 3
 		if !isStatus && strings.ContainsFunc(word, unicode.IsDigit) {
-			words[i] = "#"
+			words[i] = MaskNumbers(word)
 		}
 	}
 	cause = strings.TrimSpace(cause + " " + strings.Join(words, " "))

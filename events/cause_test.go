@@ -14,6 +14,7 @@ func TestFailuresOfOneKindShareACause(t *testing.T) {
 		{"the server responded with status 503", "the server responded with status 503", ""},
 		{"a \x1b[mb  \xff c", "a [mb  c", ""},
 		{strings.Repeat("é", 1000), strings.Repeat("é", maxCause/2), ""},
+		{"function: RuntimeError: 订单A17不存在，库存为3", "RuntimeError: 订单#不存在，库存为#", "RuntimeError"},
 		{"", "", ""},
 	} {
 		if cause, errorType := CauseOf(tc.reason); cause != tc.cause || errorType != tc.errorType {

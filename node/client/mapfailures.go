@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -75,6 +76,11 @@ func errorLine(failure error) string {
 	return line
 }
 
+// numberedWord matches a word with a digit. It ends at the scripts that put no space between words.
+var numberedWord = regexp.MustCompile(`[^` + unspaced + `]*\p{Nd}[^` + unspaced + `]*`)
+
+const unspaced = `\p{Han}\p{Thai}\x{3000}-\x{30ff}，：；（）！？`
+
 // causeOf replaces the words that have a digit, as the cluster does for the causes of calls. An HTTP status and the error's type stay.
 func causeOf(line string) string {
 	words := strings.Fields(line)
@@ -82,7 +88,7 @@ func causeOf(line string) string {
 		isType := i == 0 && strings.HasSuffix(word, ":")
 		isStatus := i > 0 && slices.Contains([]string{"status", "HTTP"}, words[i-1]) && len(strings.TrimRight(word, ",:;.")) == 3
 		if !isType && !isStatus && strings.ContainsFunc(word, unicode.IsDigit) {
-			words[i] = "#"
+			words[i] = numberedWord.ReplaceAllLiteralString(word, "#")
 		}
 	}
 	return clipEnd(strings.Join(words, " "), 160)

@@ -51,7 +51,7 @@ matching records.`,
 	f := cmd.Flags()
 	f.StringVar(&query.Actor, "actor", "", "include only this actor: a token's ID or description, APP/FUNCTION, or anonymous")
 	f.StringVar(&query.Object, "object", "", "include only this KIND or KIND/NAME, such as token or function/cart")
-	f.StringVar(&query.Text, "contains", "", "text that the actor, action, object or detail must contain, in any case")
+	f.StringVar(&query.Text, "contains", "", "text that a record must contain, in any case, such as APP/NAME or denied")
 	f.StringVar(&query.Outcome, "outcome", "", "include only this outcome: ok, refused, denied or failed")
 	f.BoolVar(&wide, "wide", false, "show whole IDs, and each request's address and node")
 	sinceFlag(cmd, &query.Since)

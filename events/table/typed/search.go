@@ -9,29 +9,59 @@ import (
 	"github.com/covey-dev/covey/events/table/expression"
 )
 
-// searchScans is how many pages one search reads for the beginning of a partition key.
+// searchScans is how many pages one scan reads.
 const searchScans = 10
 
-// Search is Query for the items whose keys begin with prefix, which is text or a JSON object. An object names a partition,
-// and may give the beginning of a sort key. Text is the beginning of a partition key. Partitions are in no order, so that takes
-// a scan, whose page may be empty and still have a LastKey.
+// Search is Query for the items whose keys begin with prefix, which is text or a JSON object. An object may name a partition,
+// and may give the beginning of a sort key. Text is the beginning of a partition key. Partitions are in no order, and numbers
+// are not in the order of their digits. Searching those takes a scan, whose page may be empty and still have a LastKey.
 func (s *Store) Search(ctx context.Context, t *Table, prefix string, q Query) (Page, error) {
 	var members map[string]json.RawMessage
-	if json.Unmarshal([]byte(prefix), &members) == nil && members != nil {
-		var err error
-		if q.Keys, err = t.Key.condition(members); err != nil {
-			return Page{}, err
-		}
-		return s.Query(ctx, t, q)
+	if json.Unmarshal([]byte(prefix), &members) != nil || members == nil {
+		return s.scanFor(ctx, t, t.Key[0].Name, prefix, q)
 	}
+	given := map[string]string{}
+	for _, a := range t.Key {
+		if raw, found := members[a.Name]; found {
+			text := string(raw)
+			_ = json.Unmarshal(raw, &text) // a number stays as it is
+			given[a.Name] = text
+		}
+	}
+	if len(given) == 0 || len(given) < len(members) {
+		return Page{}, attribute.Errorf("a prefix in JSON needs an attribute of %s, and takes no others", keyExample(t.Key))
+	}
+	for i, a := range t.Key {
+		text, found := given[a.Name]
+		if !found {
+			continue
+		}
+		operator := expression.Equal
+		if i > 0 {
+			if len(q.Keys) == 0 || a.Type == attribute.TypeNumber {
+				return s.scanFor(ctx, t, a.Name, text, q)
+			}
+			operator = expression.BeginsWith
+		}
+		value, err := parseKeyValue(a, text)
+		if err != nil {
+			return Page{}, attribute.Errorf("%s", err.Error())
+		}
+		q.Keys = append(q.Keys, expression.KeyTest{Attribute: a.Name, Operator: operator, Values: []attribute.Value{value}})
+	}
+	return s.Query(ctx, t, q)
+}
+
+// scanFor returns those of a query's items in which an attribute of the key begins with prefix.
+func (s *Store) scanFor(ctx context.Context, t *Table, name, prefix string, q Query) (Page, error) {
 	var found Page
 	for range searchScans {
-		page, err := s.Query(ctx, t, Query{After: q.After, Limit: maxRange})
+		page, err := s.Query(ctx, t, Query{Keys: q.Keys, After: q.After, Limit: maxRange})
 		if err != nil {
 			return Page{}, err
 		}
 		for _, item := range page.Items {
-			if !strings.HasPrefix(plainText(t.Key.Of(item).Plain()[t.Key[0].Name]), prefix) {
+			if !strings.HasPrefix(plainText(t.Key.Of(item).Plain()[name]), prefix) {
 				continue
 			}
 			found.Items = append(found.Items, item)
@@ -54,29 +84,4 @@ func plainText(value any) string {
 		return text
 	}
 	return strings.Trim(PlainJSON(value), `"`)
-}
-
-// condition selects a partition by its key's attributes. A sort key must begin with the given value, or equal it if it is a number.
-func (k Key) condition(members map[string]json.RawMessage) (tests expression.KeyCondition, _ error) {
-	for i, a := range k {
-		raw, found := members[a.Name]
-		if !found {
-			break
-		}
-		text := string(raw)
-		_ = json.Unmarshal(raw, &text) // a number stays as it is
-		value, err := parseKeyValue(a, text)
-		if err != nil {
-			return nil, attribute.Errorf("%s", err.Error())
-		}
-		test := expression.KeyTest{Attribute: a.Name, Operator: expression.Equal, Values: []attribute.Value{value}}
-		if i > 0 && a.Type != attribute.TypeNumber {
-			test.Operator = expression.BeginsWith
-		}
-		tests = append(tests, test)
-	}
-	if len(tests) == 0 || len(tests) < len(members) {
-		return nil, attribute.Errorf("a prefix in JSON needs the partition key, and takes no attributes but those of %s", keyExample(k))
-	}
-	return tests, nil
 }

@@ -35,8 +35,8 @@ func (s *Items) Routes() []rest.Route {
 	const items = oneTable + "/items"
 	return []rest.Route{
 		// Items lists a table's items in key order. A typed table's are plain JSON, and are in order only within a
-		// partition. Its prefix is a JSON object with the partition key and optionally the beginning of the sort key, or else
-		// the beginning of the partition key, which takes a scan.
+		// partition. Its prefix is a JSON object with the partition key, the beginning of the sort key, or both. Any other prefix is
+		// the beginning of the partition key. Without a whole partition key, the search takes a scan.
 		{Method: "GET", Path: items, Action: auth.Read, Handle: s.listItems, Out: wire.Items{}, Params: "prefix item.after max"},
 		// Item returns the value of an item. Its revision is the ETag. For a typed table, the key is a JSON object,
 		// or the bare value if there is no sort key. The response is then plain JSON without an ETag.

@@ -94,7 +94,15 @@ func auditMatches(q *wire.AuditQuery, r *clusterpb.AuditRecord) bool {
 	if !who || !what || !when || internal {
 		return false
 	}
-	return q.Text == "" || strings.Contains(strings.ToLower(strings.Join([]string{a.GetId(), a.GetDescription(), r.GetAction(), r.GetObject(), r.GetDetail()}, " ")), q.Text)
+	if q.Text == "" {
+		return true
+	}
+	_, name, _ := strings.Cut(r.GetObject(), "/")
+	texts := []string{
+		cmp.Or(a.GetId(), wire.Anonymous), a.GetDescription(), r.GetAction(), r.GetObject(), r.GetDetail(),
+		r.GetApp() + "/" + name, r.GetOutcome(), r.GetReason(), a.GetAddress(),
+	}
+	return strings.Contains(strings.ToLower(strings.Join(texts, " ")), q.Text)
 }
 
 // within reports whether name is filter or a part of it, as function/cart:3 is of function/cart

@@ -48,7 +48,7 @@ type AuditQuery struct {
 	// Actor is an id or a token's description. Object is KIND or KIND/NAME.
 	App, Actor, Object, Outcome string
 	Since, Until                time.Time
-	// Text is what the actor, the action, the object or the detail must contain, in any case.
+	// Text is what a record must contain, in any case. It may name an object as APP/NAME.
 	Text string
 	// Before selects smaller sequence numbers.
 	Before uint64

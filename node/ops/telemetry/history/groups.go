@@ -11,6 +11,7 @@ import (
 	"unicode"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
 )
@@ -62,7 +63,7 @@ func shapeOf(text string) string {
 	words := strings.Fields(text[:min(len(text), maxText)])
 	for i, word := range words {
 		if strings.ContainsFunc(word, unicode.IsDigit) {
-			words[i] = "#"
+			words[i] = events.MaskNumbers(word)
 		}
 	}
 	shape := "!" + strings.Join(words, " ")
