@@ -191,7 +191,10 @@ func (r *run) noNodeError(last error) error {
 	}
 	cfg := r.target.version.Config
 	view := r.path.cfg.View()
-	if awaited := assign.Awaited(view, r.path.cfg.Fleet, cfg); awaited != "" {
+	awaited := assign.Awaited(view, r.path.cfg.Fleet, cfg)
+	serves := func(m *state.Member) bool { return !m.Draining }
+	r.noNode = awaited != "" || last == nil && r.search.preparing == nil || !slices.ContainsFunc(view.Members(), serves)
+	if awaited != "" {
 		absent := assign.Absent(view, r.path.cfg.Fleet, cfg)
 		return &plugins.BusyError{Function: r.target.name, Reason: "it needs " + awaited, RetryAfter: retryAfter, Absent: absent}
 	}
@@ -206,6 +209,17 @@ func (r *run) noNodeError(last error) error {
 		reason = last.Error()
 	}
 	return &plugins.BusyError{Function: r.target.name, Reason: reason, RetryAfter: retryAfter}
+}
+
+// outcomeOf returns the outcome of a call that has ended with an error.
+func (r *run) outcomeOf(err error) string {
+	switch _, busy := errors.AsType[*plugins.BusyError](err); {
+	case busy && r.noNode:
+		return wire.OutcomeNoNode
+	case busy:
+		return wire.OutcomeRefused
+	}
+	return "error"
 }
 
 // waitsForMachine reports whether an event was refused, and its function selects no permanent node. That

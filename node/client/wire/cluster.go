@@ -154,6 +154,19 @@ type Alert struct {
 	Function string `json:"function,omitempty"`
 	// Version is the failing version, as APP/NAME:NUMBER, if the alert is about one.
 	Version string `json:"version,omitempty"`
+	// Rollback is the one that the remedy recommends, if any.
+	Rollback Rollback `json:"rollback,omitzero"`
+}
+
+// Rollback takes the calls away from a failing version. It either moves an alias to a version, or returns the app to a release.
+type Rollback struct {
+	Alias   string `json:"alias,omitempty"`
+	Version uint64 `json:"version,omitempty"`
+	// Canary means that it only ends the split of the alias live.
+	Canary  bool   `json:"canary,omitempty"`
+	Release uint64 `json:"release,omitempty"`
+	// Revision is the alias's present one, or else the app's present release.
+	Revision uint64 `json:"revision"`
 }
 
 // String returns "TEXT; REMEDY".

@@ -1,6 +1,9 @@
 package wire
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // HistoryQuery selects part of the last day.
 type HistoryQuery struct {
@@ -59,10 +62,44 @@ func (r HistoryRow) Severity() string {
 	switch {
 	case r.Errors >= 5 && 10*r.Errors >= r.Calls:
 		return Critical
-	case 2*r.Errors > r.Calls:
+	case r.Broken():
 		return Warning
 	}
 	return ""
+}
+
+// Broken reports whether most of the calls have failed. No remedy leads to such a version.
+func (r HistoryRow) Broken() bool { return 2*r.Errors > r.Calls }
+
+// The outcomes of the calls that Covey has refused before their handler could run.
+const (
+	// OutcomeRefused means that a limit was reached, or that the nodes had no room.
+	OutcomeRefused = "refused"
+	// OutcomeNoNode means that all nodes that may run the function were drained or down.
+	OutcomeNoNode = "no_node"
+)
+
+// Without returns a version's row, less its failures with the given outcomes. h must have one row per version.
+func (h *History) Without(row HistoryRow, outcomes ...string) HistoryRow {
+	for _, g := range h.Groups {
+		sameVersion := g.App == row.App && g.Function == row.Function && g.Version == row.Version
+		if sameVersion && slices.Contains(outcomes, g.Outcome) {
+			n := min(g.Calls, row.Errors, row.Calls)
+			row.Calls -= n
+			row.Errors -= n
+		}
+	}
+	return row
+}
+
+// Ran returns the traffic of a version, less the calls that Covey has refused. h must have one row per version.
+func (h *History) Ran(app, function string, version uint64) HistoryRow {
+	for _, row := range h.Rows {
+		if row.App == app && row.Function == function && row.Version == version {
+			return h.Without(row, OutcomeRefused, OutcomeNoNode)
+		}
+	}
+	return HistoryRow{}
 }
 
 // CallGroup counts a version's calls that failed alike, or that took at least a second.
@@ -75,6 +112,7 @@ type CallGroup struct {
 	// The rest describes the latest of the calls.
 	Last      time.Time `json:"last"`
 	RequestID string    `json:"request_id"`
+	Outcome   string    `json:"outcome,omitempty"`
 	Error     string    `json:"error,omitempty"`
 	Took      Duration  `json:"took_ms"`
 }

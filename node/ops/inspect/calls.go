@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/cluster/query"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/node/ops/telemetry/history"
 	"github.com/covey-dev/covey/scheduler"
 	"github.com/covey-dev/covey/scheduler/assign"
 )
@@ -22,8 +23,6 @@ const (
 	failingStreak = 5
 	// maxStreakChecks limits the versions whose latest calls are read, because each takes a query of all nodes.
 	maxStreakChecks = 20
-	// maxFailingShown limits the failing versions in the status.
-	maxFailingShown = 5
 )
 
 // CallProblems says what makes calls fail, in one app or in all if app is empty, the most urgent first. It is the one
@@ -54,50 +53,84 @@ func (in *Inspector) failingVersions(ctx context.Context, app string) (all []wir
 	asking.Go(func() { sick, excused = in.sickNodes(ctx, app) })
 	var lately []wire.HistoryRow
 	asking.Go(func() { lately = in.History(ctx, wire.HistoryQuery{App: app, Since: now.Add(-time.Minute)}).Rows })
-	rows := in.History(ctx, wire.HistoryQuery{App: app, Since: now.Add(-5 * time.Minute)}).Rows
+	recent := in.History(ctx, wire.HistoryQuery{App: app, Since: now.Add(-5 * time.Minute)})
+	rows := slices.DeleteFunc(slices.Clone(recent.Rows), func(r wire.HistoryRow) bool { return r.Errors == 0 })
 	slices.SortStableFunc(rows, func(a, b wire.HistoryRow) int { return cmp.Compare(b.Errors, a.Errors) })
 	streaks := make([]bool, len(rows))
 	checks := 0
 	for i, r := range rows {
-		if r.Errors >= failingStreak && r.Severity() != wire.Critical && checks < maxStreakChecks {
+		if r = recent.Without(r, wire.OutcomeNoNode); r.Errors >= failingStreak && r.Severity() != wire.Critical && checks < maxStreakChecks {
 			checks++
 			asking.Go(func() { streaks[i] = in.latestCallsFail(ctx, r) })
 		}
 	}
 	asking.Wait()
+	view := in.cluster.View()
+	remedies := rollbacks{view: view, now: now, past: sync.OnceValue(func() *wire.History {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), query.Timeout) // a silent node has used up the first one
+		defer cancel()
+		return new(in.History(ctx, wire.HistoryQuery{App: app, Since: now.Add(-history.Retention)}))
+	})}
+	var blamed []wire.Alert // in the order of remedies.failing
 	for i, r := range rows {
-		f := in.cluster.View().Function(state.AppName(r.App), state.FunctionName(r.Function))
-		number := state.VersionNumber(r.Version)
-		unwell := streaks[i] || r.Severity() != "" && !recovered(r, lately)
-		failing := unwell && f != nil && f.Aliased(number)
-		if !failing || excused[state.VersionKey{App: f.App, Function: f.Name, Number: number}] {
+		key := state.VersionKey{App: state.AppName(r.App), Function: state.FunctionName(r.Function), Number: state.VersionNumber(r.Version)}
+		f := view.Function(key.App, key.Function)
+		over := !streaks[i] && recovered(r, lately)
+		if over || f == nil || !f.Aliased(key.Number) || excused[key] || assign.Absent(view, in.cluster, f.Version(key.Number).Config) {
 			continue
 		}
-		if assign.Absent(in.cluster.View(), in.cluster, f.Version(number).Config) {
-			continue
+		switch a, ofCode := versionAlert(&recent, r, streaks[i]); {
+		case ofCode:
+			blamed = append(blamed, a)
+			remedies.failing = append(remedies.failing, key)
+		case a.Severity != "":
+			all = append(all, a)
 		}
-		a := wire.Alert{
-			Function: f.Key().String(),
-			Severity: r.Severity(), Text: fmt.Sprintf("%s:%d failed %d of %d calls in the last five minutes", f.Key(), number, r.Errors, r.Calls),
-			Remedy: fmt.Sprintf("see `covey invocation list %s --failed`", f.Key()), Version: fmt.Sprintf("%s:%d", f.Key(), number),
-		}
-		if streaks[i] {
-			a.Severity = wire.Critical
-			a.Text += ", including all of the latest ones"
-		}
-		if live := f.Alias(state.Live); live.Version == number && len(f.Versions) > 1 && now.Sub(live.Updated) < time.Hour {
-			a.Remedy += fmt.Sprintf("; it went live within the last hour, so consider `covey rollback %s`", f.Key())
-		}
-		all = append(all, a)
 	}
-	return append(sick, all...)
+	for i, key := range remedies.failing {
+		var advice string
+		if advice, blamed[i].Rollback = remedies.advise(key); advice != "" {
+			blamed[i].Remedy += "; " + advice
+		}
+	}
+	return slices.Concat(sick, blamed, all)
+}
+
+// versionAlert judges a version by its row in the last five minutes. streak means that its latest calls have all failed.
+// The alert has no severity if the version is well. ofCode reports whether most of the failures are its handler's.
+func versionAlert(recent *wire.History, r wire.HistoryRow, streak bool) (a wire.Alert, ofCode bool) {
+	function := r.App + "/" + r.Function
+	version := fmt.Sprint(function, ":", r.Version)
+	placed := recent.Without(r, wire.OutcomeNoNode)
+	a = wire.Alert{
+		Function: function, Version: version, Severity: placed.Severity(),
+		Text:   fmt.Sprintf("%s failed %d of %d calls in the last five minutes", version, placed.Errors, placed.Calls),
+		Remedy: fmt.Sprintf("see `covey invocation list %s --failed`", function),
+	}
+	if streak {
+		a.Severity = wire.Critical
+		a.Text += ", including all of the latest ones"
+	}
+	refused := placed.Errors - recent.Without(placed, wire.OutcomeRefused).Errors
+	switch {
+	case a.Severity == "" && r.Severity() != "" && placed.Errors < r.Errors: // while the nodes are away, their own checks are critical
+		return wire.Alert{
+			Function: function, Severity: wire.Warning,
+			Text:   fmt.Sprintf("%d of %d calls of %s found no node in the last five minutes", r.Errors-placed.Errors, r.Calls, version),
+			Remedy: "its code did not run; see `covey node list` for nodes that are still drained or down",
+		}, false
+	case 2*refused > placed.Errors:
+		a.Remedy = fmt.Sprintf("Covey refused %d of them before the code ran, so raise the limit or add the capacity that `covey invocation list %s --failed` names", refused, function)
+		return a, false
+	}
+	return a, a.Severity != ""
 }
 
 // latestCallsFail reports whether the last failingStreak calls of a row's version have all failed.
 func (in *Inspector) latestCallsFail(ctx context.Context, r wire.HistoryRow) bool {
 	const limit = 20 * failingStreak // a canary gets only some of its function's calls
 	calls := in.Requests(ctx, wire.RequestQuery{App: r.App, Function: r.Function, Limit: limit}).Items
-	calls = slices.DeleteFunc(calls, func(c wire.Request) bool { return c.Version != r.Version })
+	calls = slices.DeleteFunc(calls, func(c wire.Request) bool { return c.Version != r.Version || c.Outcome == wire.OutcomeNoNode })
 	return len(calls) >= failingStreak && !slices.ContainsFunc(calls[:failingStreak], func(c wire.Request) bool { return c.Outcome == "ok" })
 }
 
@@ -142,7 +175,7 @@ func (in *Inspector) sickNodes(ctx context.Context, app string) (all []wire.Aler
 		all = append(all, wire.Alert{
 			Function: names[0],
 			Severity: wire.Critical,
-			Text:     fmt.Sprintf("%s fails calls of %.200s that succeed on other nodes, so it gets only probes", node, strings.Join(names, ", ")),
+			Text:     fmt.Sprintf("%s fails calls of %s that succeed on other nodes, so it gets only probes", node, someOf(names)),
 			Remedy:   fmt.Sprintf("see `covey invocation list %s --failed` and check what %s can reach, or run `covey node drain %[2]s`", names[0], node),
 		})
 	}

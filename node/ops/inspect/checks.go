@@ -66,12 +66,21 @@ func (c checks) problems() (all []wire.Alert) {
 		nodes[one.Alert] = append(nodes[one.Alert], one.Node)
 	}
 	for i, a := range all {
-		if names := strings.Join(slices.Compact(slices.Sorted(slices.Values(nodes[a]))), ", "); names != "" {
-			all[i].Text = fmt.Sprintf("%.200s: %s", names, a.Text)
+		if names := someOf(slices.Compact(slices.Sorted(slices.Values(nodes[a])))); names != "" {
+			all[i].Text = names + ": " + a.Text
 		}
 	}
 	slices.SortStableFunc(all, func(a, b wire.Alert) int { return strings.Compare(a.Severity, b.Severity) }) // critical first
 	return all
+}
+
+// someOf names the first few, and counts the rest.
+func someOf(names []string) string {
+	const most = 12
+	if len(names) > most {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	}
+	return strings.Join(names, ", ")
 }
 
 // findings returns all checks, by node.

@@ -33,15 +33,21 @@ func (in *Inspector) inspectEvents(ctx context.Context) (alerts []wire.Alert, no
 	return slices.Concat(stalledAlerts(view, queues), failingAlerts(view, queues), deadLetterAlerts(view, queues)), notes, found.GetStreams()
 }
 
+// troubled returns the queues that have a problem. It leaves out those of executions, which executionProblems has.
+func troubled(view *state.View, queues []*eventspb.QueueInfo, has func(*eventspb.QueueInfo) bool) []*eventspb.QueueInfo {
+	return slices.DeleteFunc(slices.Clone(queues), func(q *eventspb.QueueInfo) bool {
+		kind, _, _ := trigger.OwnerOf(view, q.GetQueue())
+		return !has(q) || kind.Durable()
+	})
+}
+
 func deadLetterAlerts(view *state.View, queues []*eventspb.QueueInfo) (alerts []wire.Alert) {
+	queues = troubled(view, queues, func(q *eventspb.QueueInfo) bool { return q.GetDead() > 0 })
 	for _, q := range queues {
 		kind, app, name := trigger.OwnerOf(view, q.GetQueue())
-		if q.GetDead() == 0 || kind.Durable() { // executionProblems has those
-			continue
-		}
 		if len(alerts) == maxDeadQueues {
 			return append(alerts, wire.Alert{
-				Severity: wire.Warning, Text: "more queues have dead letters",
+				Severity: wire.Warning, Text: fmt.Sprintf("more queues have dead letters (%d)", len(queues)-maxDeadQueues),
 				Remedy: "run `covey dlq list` for each app, beginning with `--app " + app + "`",
 			})
 		}
@@ -55,15 +61,13 @@ func deadLetterAlerts(view *state.View, queues []*eventspb.QueueInfo) (alerts []
 }
 
 func failingAlerts(view *state.View, queues []*eventspb.QueueInfo) (alerts []wire.Alert) {
+	queues = troubled(view, queues, func(q *eventspb.QueueInfo) bool { return q.GetFailing() != nil })
 	for _, q := range queues {
 		kind, app, name := trigger.OwnerOf(view, q.GetQueue())
 		f := q.GetFailing()
-		if f == nil || kind.Durable() {
-			continue
-		}
 		if len(alerts) == maxDeadQueues {
 			return append(alerts, wire.Alert{
-				Severity: wire.Warning, Text: "more queues have events that keep failing",
+				Severity: wire.Warning, Text: fmt.Sprintf("more queues have events that keep failing (%d)", len(queues)-maxDeadQueues),
 				Remedy: "run `covey queue backlog` for each app, beginning with `--app " + app + "`",
 			})
 		}

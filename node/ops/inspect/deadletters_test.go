@@ -22,8 +22,8 @@ func TestDeadLetterAlertsAreBoundedAndLeaveOutExecutions(t *testing.T) {
 	if first := got[0].Text; first != "async/mail of app app-0 has dead letters (2)" {
 		t.Errorf("the first alert is %q", first)
 	}
-	if last := got[maxDeadQueues].Remedy; !strings.Contains(last, "--app app-10`") {
-		t.Errorf("the last remedy is %q", last)
+	if last := got[maxDeadQueues]; !strings.Contains(last.Remedy, "--app app-10`") || !strings.HasSuffix(last.Text, "(90)") {
+		t.Errorf("the last alert is %q", last)
 	}
 }
 

@@ -158,6 +158,7 @@ func Merge(parts []Part) wire.History {
 			if r.Start.After(sum.Last) {
 				sum.Last = r.Start.UTC()
 				sum.RequestID = r.RequestID
+				sum.Outcome = r.Outcome
 				sum.Error = r.Error
 				sum.Took = r.Took
 			}
