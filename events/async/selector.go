@@ -27,6 +27,8 @@ type Selector struct {
 	Cause, ID string
 	// Since and Until bound the time at which a call was accepted. Until is exclusive.
 	Since, Until time.Time
+	// FailedBefore spares later failures from a redrive.
+	FailedBefore time.Time
 }
 
 // name returns the function's name without a qualifier.
@@ -80,6 +82,9 @@ func (s *Selector) check(verb string, statuses ...string) error {
 	if s.Status != "" && !slices.Contains(statuses, s.Status) {
 		return errdefs.New(errdefs.ErrInvalid, fmt.Sprintf("cannot %s calls with the status %.40q; choose from %s", verb, s.Status, strings.Join(statuses, ", ")))
 	}
+	if !s.FailedBefore.IsZero() && verb != "redrive" {
+		return errdefs.New(errdefs.ErrInvalid, fmt.Sprintf("cannot %s calls by the time of their failure; only a redrive takes failed_before", verb))
+	}
 	if !s.Until.IsZero() && s.Until.Before(s.Since) {
 		return errdefs.New(errdefs.ErrInvalid, "until is before since, so no call can match")
 	}
@@ -103,6 +108,8 @@ func (s *Selector) matches(call *Status) bool {
 	case s.Cause != "" && call.Cause() != s.Cause:
 		return false
 	case call.Accepted.Before(s.Since), !s.Until.IsZero() && !call.Accepted.Before(s.Until):
+		return false
+	case !s.FailedBefore.IsZero() && !call.Finished.Before(s.FailedBefore): // without a result, the failure is an old one
 		return false
 	}
 	return s.ErrorType == "" || failedWith(&call.Result, s.ErrorType)

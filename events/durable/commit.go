@@ -210,6 +210,9 @@ func (c *change) txn(blob *eventspb.Put) (*eventspb.Txn, error) {
 	b.index(c.before, h)
 	head := b.put(headPrefix+h.Id, b.encode(h))
 	head.Owns = ref.history()
+	if h.Parent == nil { // see CountGroups
+		head.Group = h.Group
+	}
 	if c.ended() {
 		head.TtlMs = h.RetentionMs
 	} else if at := c.timer(); at != 0 {

@@ -172,6 +172,14 @@ func TestCallsOfAnExecutionCountInItsGroup(t *testing.T) {
 				_, err := f.Invoke(f.Context(), f.cluster.View().Function("shop", "order").Newest(), &call)
 				f.ok(err)
 				in := f.next(0)
+				executions := func(want GroupCounts) {
+					found, err := f.CountGroups(f.Context(), "shop", []string{tc.group, "other"})
+					f.ok(err)
+					if len(found) != 1 || len(found[tc.group]) != 1 || found[tc.group][0] != want {
+						t.Errorf("the groups have the executions %+v, want %+v", found, want)
+					}
+				}
+				executions(GroupCounts{Function: "order", Open: 1})
 				in.checkpoint(chained("good", "plain"))
 				f.next(0).reply("1")
 				in.checkpoint(chained("c", "child"))
@@ -184,6 +192,7 @@ func TestCallsOfAnExecutionCountInItsGroup(t *testing.T) {
 				f.ok(err)
 				counts.Queues = nil
 				f.equal(counts, both)
+				executions(GroupCounts{Function: "order", Succeeded: 1})
 			})
 		})
 	}

@@ -155,6 +155,8 @@ func (e *Engine) events(ctx context.Context, ref Ref, first, last uint32) (found
 type Query struct {
 	Function, Name, Status string
 	Version                uint64
+	// Group selects those of a group, except for the ones that another execution has started.
+	Group string
 	// Open selects those that have not ended.
 	Open bool
 	// After and Before limit the time of the start.
@@ -168,7 +170,8 @@ func (q *Query) matches(x *durablepb.Execution) bool {
 	version := q.Version == 0 || q.Version == x.Version
 	open := !q.Open || x.EndMs == 0
 	inPeriod := start.After(q.After) && (q.Before.IsZero() || start.Before(q.Before))
-	selected := status && version && open
+	group := q.Group == "" || x.Parent == nil && GroupOf(x) == q.Group
+	selected := status && version && open && group
 	return selected && inPeriod
 }
 

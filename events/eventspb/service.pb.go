@@ -2000,10 +2000,12 @@ func (x *ListGroupsResponse) GetMore() bool {
 }
 
 type NamedGroup struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Id            uint64                 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
-	Info          *GroupInfo             `protobuf:"bytes,3,opt,name=info,proto3" json:"info,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Id    uint64                 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
+	Info  *GroupInfo             `protobuf:"bytes,3,opt,name=info,proto3" json:"info,omitempty"`
+	// Where its live messages and dead letters are, sorted by queue.
+	Queues        []*GroupQueue `protobuf:"bytes,4,rep,name=queues,proto3" json:"queues,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2059,6 +2061,74 @@ func (x *NamedGroup) GetInfo() *GroupInfo {
 	return nil
 }
 
+func (x *NamedGroup) GetQueues() []*GroupQueue {
+	if x != nil {
+		return x.Queues
+	}
+	return nil
+}
+
+// GroupQueue has the part of a group's counts that one queue holds.
+type GroupQueue struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Queue         string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
+	Live          uint64                 `protobuf:"varint,2,opt,name=live,proto3" json:"live,omitempty"`
+	Dead          uint64                 `protobuf:"varint,3,opt,name=dead,proto3" json:"dead,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupQueue) Reset() {
+	*x = GroupQueue{}
+	mi := &file_events_eventspb_service_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupQueue) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupQueue) ProtoMessage() {}
+
+func (x *GroupQueue) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_service_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupQueue.ProtoReflect.Descriptor instead.
+func (*GroupQueue) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *GroupQueue) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *GroupQueue) GetLive() uint64 {
+	if x != nil {
+		return x.Live
+	}
+	return 0
+}
+
+func (x *GroupQueue) GetDead() uint64 {
+	if x != nil {
+		return x.Dead
+	}
+	return 0
+}
+
 type CountGroupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	App   string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
@@ -2073,7 +2143,7 @@ type CountGroupRequest struct {
 
 func (x *CountGroupRequest) Reset() {
 	*x = CountGroupRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[28]
+	mi := &file_events_eventspb_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2085,7 +2155,7 @@ func (x *CountGroupRequest) String() string {
 func (*CountGroupRequest) ProtoMessage() {}
 
 func (x *CountGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[28]
+	mi := &file_events_eventspb_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2098,7 +2168,7 @@ func (x *CountGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountGroupRequest.ProtoReflect.Descriptor instead.
 func (*CountGroupRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{28}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CountGroupRequest) GetApp() string {
@@ -2138,7 +2208,7 @@ type CountGroupResponse struct {
 
 func (x *CountGroupResponse) Reset() {
 	*x = CountGroupResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[29]
+	mi := &file_events_eventspb_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2150,7 +2220,7 @@ func (x *CountGroupResponse) String() string {
 func (*CountGroupResponse) ProtoMessage() {}
 
 func (x *CountGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[29]
+	mi := &file_events_eventspb_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2163,7 +2233,7 @@ func (x *CountGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountGroupResponse.ProtoReflect.Descriptor instead.
 func (*CountGroupResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{29}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CountGroupResponse) GetGroup() *GroupInfo {
@@ -2183,7 +2253,7 @@ type HoldingRequest struct {
 
 func (x *HoldingRequest) Reset() {
 	*x = HoldingRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[30]
+	mi := &file_events_eventspb_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2195,7 +2265,7 @@ func (x *HoldingRequest) String() string {
 func (*HoldingRequest) ProtoMessage() {}
 
 func (x *HoldingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[30]
+	mi := &file_events_eventspb_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2208,7 +2278,7 @@ func (x *HoldingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldingRequest.ProtoReflect.Descriptor instead.
 func (*HoldingRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{30}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *HoldingRequest) GetTerm() uint64 {
@@ -2229,7 +2299,7 @@ type HoldingResponse struct {
 
 func (x *HoldingResponse) Reset() {
 	*x = HoldingResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[31]
+	mi := &file_events_eventspb_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2241,7 +2311,7 @@ func (x *HoldingResponse) String() string {
 func (*HoldingResponse) ProtoMessage() {}
 
 func (x *HoldingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[31]
+	mi := &file_events_eventspb_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2254,7 +2324,7 @@ func (x *HoldingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldingResponse.ProtoReflect.Descriptor instead.
 func (*HoldingResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{31}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *HoldingResponse) GetHeld() []*Held {
@@ -2283,7 +2353,7 @@ type Held struct {
 
 func (x *Held) Reset() {
 	*x = Held{}
-	mi := &file_events_eventspb_service_proto_msgTypes[32]
+	mi := &file_events_eventspb_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2295,7 +2365,7 @@ func (x *Held) String() string {
 func (*Held) ProtoMessage() {}
 
 func (x *Held) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[32]
+	mi := &file_events_eventspb_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2308,7 +2378,7 @@ func (x *Held) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Held.ProtoReflect.Descriptor instead.
 func (*Held) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{32}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Held) GetLease() *Lease {
@@ -2335,7 +2405,7 @@ type BlobsRequest struct {
 
 func (x *BlobsRequest) Reset() {
 	*x = BlobsRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[33]
+	mi := &file_events_eventspb_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2347,7 +2417,7 @@ func (x *BlobsRequest) String() string {
 func (*BlobsRequest) ProtoMessage() {}
 
 func (x *BlobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[33]
+	mi := &file_events_eventspb_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2360,7 +2430,7 @@ func (x *BlobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobsRequest.ProtoReflect.Descriptor instead.
 func (*BlobsRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{33}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *BlobsRequest) GetAfter() string {
@@ -2382,7 +2452,7 @@ type BlobsResponse struct {
 
 func (x *BlobsResponse) Reset() {
 	*x = BlobsResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[34]
+	mi := &file_events_eventspb_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2394,7 +2464,7 @@ func (x *BlobsResponse) String() string {
 func (*BlobsResponse) ProtoMessage() {}
 
 func (x *BlobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[34]
+	mi := &file_events_eventspb_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2407,7 +2477,7 @@ func (x *BlobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobsResponse.ProtoReflect.Descriptor instead.
 func (*BlobsResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{34}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *BlobsResponse) GetDigests() []string {
@@ -2436,7 +2506,7 @@ type ReferrersRequest struct {
 
 func (x *ReferrersRequest) Reset() {
 	*x = ReferrersRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[35]
+	mi := &file_events_eventspb_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2448,7 +2518,7 @@ func (x *ReferrersRequest) String() string {
 func (*ReferrersRequest) ProtoMessage() {}
 
 func (x *ReferrersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[35]
+	mi := &file_events_eventspb_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2461,7 +2531,7 @@ func (x *ReferrersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReferrersRequest.ProtoReflect.Descriptor instead.
 func (*ReferrersRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{35}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ReferrersRequest) GetBlobs() []string {
@@ -2489,7 +2559,7 @@ type ReferrersResponse struct {
 
 func (x *ReferrersResponse) Reset() {
 	*x = ReferrersResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[36]
+	mi := &file_events_eventspb_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2501,7 +2571,7 @@ func (x *ReferrersResponse) String() string {
 func (*ReferrersResponse) ProtoMessage() {}
 
 func (x *ReferrersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[36]
+	mi := &file_events_eventspb_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2514,7 +2584,7 @@ func (x *ReferrersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReferrersResponse.ProtoReflect.Descriptor instead.
 func (*ReferrersResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{36}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ReferrersResponse) GetReferrers() []*Referrer {
@@ -2539,7 +2609,7 @@ type CopyRequest struct {
 
 func (x *CopyRequest) Reset() {
 	*x = CopyRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[37]
+	mi := &file_events_eventspb_service_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2551,7 +2621,7 @@ func (x *CopyRequest) String() string {
 func (*CopyRequest) ProtoMessage() {}
 
 func (x *CopyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[37]
+	mi := &file_events_eventspb_service_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2564,7 +2634,7 @@ func (x *CopyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyRequest.ProtoReflect.Descriptor instead.
 func (*CopyRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{37}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{38}
 }
 
 type CopyResponse struct {
@@ -2576,7 +2646,7 @@ type CopyResponse struct {
 
 func (x *CopyResponse) Reset() {
 	*x = CopyResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[38]
+	mi := &file_events_eventspb_service_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2588,7 +2658,7 @@ func (x *CopyResponse) String() string {
 func (*CopyResponse) ProtoMessage() {}
 
 func (x *CopyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[38]
+	mi := &file_events_eventspb_service_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2601,7 +2671,7 @@ func (x *CopyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyResponse.ProtoReflect.Descriptor instead.
 func (*CopyResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{38}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CopyResponse) GetData() []byte {
@@ -2767,12 +2837,18 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\x05names\x18\x06 \x03(\tR\x05names\"]\n" +
 	"\x12ListGroupsResponse\x123\n" +
 	"\x06groups\x18\x01 \x03(\v2\x1b.covey.events.v1.NamedGroupR\x06groups\x12\x12\n" +
-	"\x04more\x18\x02 \x01(\bR\x04more\"`\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"\x95\x01\n" +
 	"\n" +
 	"NamedGroup\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12.\n" +
-	"\x04info\x18\x03 \x01(\v2\x1a.covey.events.v1.GroupInfoR\x04info\"\x85\x01\n" +
+	"\x04info\x18\x03 \x01(\v2\x1a.covey.events.v1.GroupInfoR\x04info\x123\n" +
+	"\x06queues\x18\x04 \x03(\v2\x1b.covey.events.v1.GroupQueueR\x06queues\"J\n" +
+	"\n" +
+	"GroupQueue\x12\x14\n" +
+	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
+	"\x04live\x18\x02 \x01(\x04R\x04live\x12\x12\n" +
+	"\x04dead\x18\x03 \x01(\x04R\x04dead\"\x85\x01\n" +
 	"\x11CountGroupRequest\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x17\n" +
@@ -2844,7 +2920,7 @@ func file_events_eventspb_service_proto_rawDescGZIP() []byte {
 }
 
 var file_events_eventspb_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_events_eventspb_service_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+var file_events_eventspb_service_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
 var file_events_eventspb_service_proto_goTypes = []any{
 	(RefusalCode)(0),           // 0: covey.events.v1.RefusalCode
 	(*CommitRequest)(nil),      // 1: covey.events.v1.CommitRequest
@@ -2875,107 +2951,109 @@ var file_events_eventspb_service_proto_goTypes = []any{
 	(*ListGroupsRequest)(nil),  // 26: covey.events.v1.ListGroupsRequest
 	(*ListGroupsResponse)(nil), // 27: covey.events.v1.ListGroupsResponse
 	(*NamedGroup)(nil),         // 28: covey.events.v1.NamedGroup
-	(*CountGroupRequest)(nil),  // 29: covey.events.v1.CountGroupRequest
-	(*CountGroupResponse)(nil), // 30: covey.events.v1.CountGroupResponse
-	(*HoldingRequest)(nil),     // 31: covey.events.v1.HoldingRequest
-	(*HoldingResponse)(nil),    // 32: covey.events.v1.HoldingResponse
-	(*Held)(nil),               // 33: covey.events.v1.Held
-	(*BlobsRequest)(nil),       // 34: covey.events.v1.BlobsRequest
-	(*BlobsResponse)(nil),      // 35: covey.events.v1.BlobsResponse
-	(*ReferrersRequest)(nil),   // 36: covey.events.v1.ReferrersRequest
-	(*ReferrersResponse)(nil),  // 37: covey.events.v1.ReferrersResponse
-	(*CopyRequest)(nil),        // 38: covey.events.v1.CopyRequest
-	(*CopyResponse)(nil),       // 39: covey.events.v1.CopyResponse
-	nil,                        // 40: covey.events.v1.LeaseRequest.HoldEntry
-	nil,                        // 41: covey.events.v1.LeaseRequest.AheadEntry
-	nil,                        // 42: covey.events.v1.InspectResponse.SizesEntry
-	(*Txn)(nil),                // 43: covey.events.v1.Txn
-	(*Outcome)(nil),            // 44: covey.events.v1.Outcome
-	(*Item)(nil),               // 45: covey.events.v1.Item
-	(*Lease)(nil),              // 46: covey.events.v1.Lease
-	(*Batch)(nil),              // 47: covey.events.v1.Batch
-	(*Record)(nil),             // 48: covey.events.v1.Record
-	(*QueueInfo)(nil),          // 49: covey.events.v1.QueueInfo
-	(*StreamInfo)(nil),         // 50: covey.events.v1.StreamInfo
-	(*Stored)(nil),             // 51: covey.events.v1.Stored
-	(*GroupInfo)(nil),          // 52: covey.events.v1.GroupInfo
-	(*Referrer)(nil),           // 53: covey.events.v1.Referrer
-	(*SurveyRequest)(nil),      // 54: covey.events.v1.SurveyRequest
-	(*SurveyResponse)(nil),     // 55: covey.events.v1.SurveyResponse
+	(*GroupQueue)(nil),         // 29: covey.events.v1.GroupQueue
+	(*CountGroupRequest)(nil),  // 30: covey.events.v1.CountGroupRequest
+	(*CountGroupResponse)(nil), // 31: covey.events.v1.CountGroupResponse
+	(*HoldingRequest)(nil),     // 32: covey.events.v1.HoldingRequest
+	(*HoldingResponse)(nil),    // 33: covey.events.v1.HoldingResponse
+	(*Held)(nil),               // 34: covey.events.v1.Held
+	(*BlobsRequest)(nil),       // 35: covey.events.v1.BlobsRequest
+	(*BlobsResponse)(nil),      // 36: covey.events.v1.BlobsResponse
+	(*ReferrersRequest)(nil),   // 37: covey.events.v1.ReferrersRequest
+	(*ReferrersResponse)(nil),  // 38: covey.events.v1.ReferrersResponse
+	(*CopyRequest)(nil),        // 39: covey.events.v1.CopyRequest
+	(*CopyResponse)(nil),       // 40: covey.events.v1.CopyResponse
+	nil,                        // 41: covey.events.v1.LeaseRequest.HoldEntry
+	nil,                        // 42: covey.events.v1.LeaseRequest.AheadEntry
+	nil,                        // 43: covey.events.v1.InspectResponse.SizesEntry
+	(*Txn)(nil),                // 44: covey.events.v1.Txn
+	(*Outcome)(nil),            // 45: covey.events.v1.Outcome
+	(*Item)(nil),               // 46: covey.events.v1.Item
+	(*Lease)(nil),              // 47: covey.events.v1.Lease
+	(*Batch)(nil),              // 48: covey.events.v1.Batch
+	(*Record)(nil),             // 49: covey.events.v1.Record
+	(*QueueInfo)(nil),          // 50: covey.events.v1.QueueInfo
+	(*StreamInfo)(nil),         // 51: covey.events.v1.StreamInfo
+	(*Stored)(nil),             // 52: covey.events.v1.Stored
+	(*GroupInfo)(nil),          // 53: covey.events.v1.GroupInfo
+	(*Referrer)(nil),           // 54: covey.events.v1.Referrer
+	(*SurveyRequest)(nil),      // 55: covey.events.v1.SurveyRequest
+	(*SurveyResponse)(nil),     // 56: covey.events.v1.SurveyResponse
 }
 var file_events_eventspb_service_proto_depIdxs = []int32{
-	43, // 0: covey.events.v1.CommitRequest.txns:type_name -> covey.events.v1.Txn
+	44, // 0: covey.events.v1.CommitRequest.txns:type_name -> covey.events.v1.Txn
 	3,  // 1: covey.events.v1.CommitResponse.results:type_name -> covey.events.v1.TxnResult
-	44, // 2: covey.events.v1.TxnResult.outcome:type_name -> covey.events.v1.Outcome
+	45, // 2: covey.events.v1.TxnResult.outcome:type_name -> covey.events.v1.Outcome
 	4,  // 3: covey.events.v1.TxnResult.refusal:type_name -> covey.events.v1.Refusal
 	0,  // 4: covey.events.v1.Refusal.code:type_name -> covey.events.v1.RefusalCode
-	45, // 5: covey.events.v1.Refusal.item:type_name -> covey.events.v1.Item
-	40, // 6: covey.events.v1.LeaseRequest.hold:type_name -> covey.events.v1.LeaseRequest.HoldEntry
-	41, // 7: covey.events.v1.LeaseRequest.ahead:type_name -> covey.events.v1.LeaseRequest.AheadEntry
-	46, // 8: covey.events.v1.LeaseRequest.offers:type_name -> covey.events.v1.Lease
-	47, // 9: covey.events.v1.LeaseResponse.batches:type_name -> covey.events.v1.Batch
-	46, // 10: covey.events.v1.RenewRequest.leases:type_name -> covey.events.v1.Lease
-	46, // 11: covey.events.v1.RenewRequest.vacated:type_name -> covey.events.v1.Lease
-	46, // 12: covey.events.v1.RenewResponse.lost:type_name -> covey.events.v1.Lease
-	46, // 13: covey.events.v1.RenewResponse.cancelled:type_name -> covey.events.v1.Lease
-	48, // 14: covey.events.v1.ReadResponse.records:type_name -> covey.events.v1.Record
+	46, // 5: covey.events.v1.Refusal.item:type_name -> covey.events.v1.Item
+	41, // 6: covey.events.v1.LeaseRequest.hold:type_name -> covey.events.v1.LeaseRequest.HoldEntry
+	42, // 7: covey.events.v1.LeaseRequest.ahead:type_name -> covey.events.v1.LeaseRequest.AheadEntry
+	47, // 8: covey.events.v1.LeaseRequest.offers:type_name -> covey.events.v1.Lease
+	48, // 9: covey.events.v1.LeaseResponse.batches:type_name -> covey.events.v1.Batch
+	47, // 10: covey.events.v1.RenewRequest.leases:type_name -> covey.events.v1.Lease
+	47, // 11: covey.events.v1.RenewRequest.vacated:type_name -> covey.events.v1.Lease
+	47, // 12: covey.events.v1.RenewResponse.lost:type_name -> covey.events.v1.Lease
+	47, // 13: covey.events.v1.RenewResponse.cancelled:type_name -> covey.events.v1.Lease
+	49, // 14: covey.events.v1.ReadResponse.records:type_name -> covey.events.v1.Record
 	14, // 15: covey.events.v1.GetRequest.names:type_name -> covey.events.v1.ItemName
-	45, // 16: covey.events.v1.GetResponse.item:type_name -> covey.events.v1.Item
-	45, // 17: covey.events.v1.GetResponse.items:type_name -> covey.events.v1.Item
-	45, // 18: covey.events.v1.RangeResponse.items:type_name -> covey.events.v1.Item
+	46, // 16: covey.events.v1.GetResponse.item:type_name -> covey.events.v1.Item
+	46, // 17: covey.events.v1.GetResponse.items:type_name -> covey.events.v1.Item
+	46, // 18: covey.events.v1.RangeResponse.items:type_name -> covey.events.v1.Item
 	19, // 19: covey.events.v1.InspectRequest.upcoming:type_name -> covey.events.v1.Upcoming
-	49, // 20: covey.events.v1.InspectResponse.queues:type_name -> covey.events.v1.QueueInfo
-	50, // 21: covey.events.v1.InspectResponse.streams:type_name -> covey.events.v1.StreamInfo
-	42, // 22: covey.events.v1.InspectResponse.sizes:type_name -> covey.events.v1.InspectResponse.SizesEntry
+	50, // 20: covey.events.v1.InspectResponse.queues:type_name -> covey.events.v1.QueueInfo
+	51, // 21: covey.events.v1.InspectResponse.streams:type_name -> covey.events.v1.StreamInfo
+	43, // 22: covey.events.v1.InspectResponse.sizes:type_name -> covey.events.v1.InspectResponse.SizesEntry
 	22, // 23: covey.events.v1.BrowseRequest.waiter:type_name -> covey.events.v1.Waiter
-	51, // 24: covey.events.v1.BrowseResponse.messages:type_name -> covey.events.v1.Stored
-	51, // 25: covey.events.v1.CancelResponse.message:type_name -> covey.events.v1.Stored
+	52, // 24: covey.events.v1.BrowseResponse.messages:type_name -> covey.events.v1.Stored
+	52, // 25: covey.events.v1.CancelResponse.message:type_name -> covey.events.v1.Stored
 	28, // 26: covey.events.v1.ListGroupsResponse.groups:type_name -> covey.events.v1.NamedGroup
-	52, // 27: covey.events.v1.NamedGroup.info:type_name -> covey.events.v1.GroupInfo
-	22, // 28: covey.events.v1.CountGroupRequest.waiter:type_name -> covey.events.v1.Waiter
-	52, // 29: covey.events.v1.CountGroupResponse.group:type_name -> covey.events.v1.GroupInfo
-	33, // 30: covey.events.v1.HoldingResponse.held:type_name -> covey.events.v1.Held
-	46, // 31: covey.events.v1.Held.lease:type_name -> covey.events.v1.Lease
-	53, // 32: covey.events.v1.ReferrersResponse.referrers:type_name -> covey.events.v1.Referrer
-	1,  // 33: covey.events.v1.Events.Commit:input_type -> covey.events.v1.CommitRequest
-	5,  // 34: covey.events.v1.Events.Lease:input_type -> covey.events.v1.LeaseRequest
-	7,  // 35: covey.events.v1.Events.Renew:input_type -> covey.events.v1.RenewRequest
-	9,  // 36: covey.events.v1.Events.Read:input_type -> covey.events.v1.ReadRequest
-	11, // 37: covey.events.v1.Events.Get:input_type -> covey.events.v1.GetRequest
-	12, // 38: covey.events.v1.Events.EndTurn:input_type -> covey.events.v1.EndTurnRequest
-	16, // 39: covey.events.v1.Events.Range:input_type -> covey.events.v1.RangeRequest
-	18, // 40: covey.events.v1.Events.Inspect:input_type -> covey.events.v1.InspectRequest
-	21, // 41: covey.events.v1.Events.Browse:input_type -> covey.events.v1.BrowseRequest
-	24, // 42: covey.events.v1.Events.Cancel:input_type -> covey.events.v1.CancelRequest
-	29, // 43: covey.events.v1.Events.CountGroup:input_type -> covey.events.v1.CountGroupRequest
-	26, // 44: covey.events.v1.Events.ListGroups:input_type -> covey.events.v1.ListGroupsRequest
-	54, // 45: covey.events.v1.Events.Survey:input_type -> covey.events.v1.SurveyRequest
-	31, // 46: covey.events.v1.Events.Holding:input_type -> covey.events.v1.HoldingRequest
-	34, // 47: covey.events.v1.Events.Blobs:input_type -> covey.events.v1.BlobsRequest
-	36, // 48: covey.events.v1.Events.Referrers:input_type -> covey.events.v1.ReferrersRequest
-	38, // 49: covey.events.v1.Copies.Copy:input_type -> covey.events.v1.CopyRequest
-	2,  // 50: covey.events.v1.Events.Commit:output_type -> covey.events.v1.CommitResponse
-	6,  // 51: covey.events.v1.Events.Lease:output_type -> covey.events.v1.LeaseResponse
-	8,  // 52: covey.events.v1.Events.Renew:output_type -> covey.events.v1.RenewResponse
-	10, // 53: covey.events.v1.Events.Read:output_type -> covey.events.v1.ReadResponse
-	15, // 54: covey.events.v1.Events.Get:output_type -> covey.events.v1.GetResponse
-	13, // 55: covey.events.v1.Events.EndTurn:output_type -> covey.events.v1.EndTurnResponse
-	17, // 56: covey.events.v1.Events.Range:output_type -> covey.events.v1.RangeResponse
-	20, // 57: covey.events.v1.Events.Inspect:output_type -> covey.events.v1.InspectResponse
-	23, // 58: covey.events.v1.Events.Browse:output_type -> covey.events.v1.BrowseResponse
-	25, // 59: covey.events.v1.Events.Cancel:output_type -> covey.events.v1.CancelResponse
-	30, // 60: covey.events.v1.Events.CountGroup:output_type -> covey.events.v1.CountGroupResponse
-	27, // 61: covey.events.v1.Events.ListGroups:output_type -> covey.events.v1.ListGroupsResponse
-	55, // 62: covey.events.v1.Events.Survey:output_type -> covey.events.v1.SurveyResponse
-	32, // 63: covey.events.v1.Events.Holding:output_type -> covey.events.v1.HoldingResponse
-	35, // 64: covey.events.v1.Events.Blobs:output_type -> covey.events.v1.BlobsResponse
-	37, // 65: covey.events.v1.Events.Referrers:output_type -> covey.events.v1.ReferrersResponse
-	39, // 66: covey.events.v1.Copies.Copy:output_type -> covey.events.v1.CopyResponse
-	50, // [50:67] is the sub-list for method output_type
-	33, // [33:50] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	53, // 27: covey.events.v1.NamedGroup.info:type_name -> covey.events.v1.GroupInfo
+	29, // 28: covey.events.v1.NamedGroup.queues:type_name -> covey.events.v1.GroupQueue
+	22, // 29: covey.events.v1.CountGroupRequest.waiter:type_name -> covey.events.v1.Waiter
+	53, // 30: covey.events.v1.CountGroupResponse.group:type_name -> covey.events.v1.GroupInfo
+	34, // 31: covey.events.v1.HoldingResponse.held:type_name -> covey.events.v1.Held
+	47, // 32: covey.events.v1.Held.lease:type_name -> covey.events.v1.Lease
+	54, // 33: covey.events.v1.ReferrersResponse.referrers:type_name -> covey.events.v1.Referrer
+	1,  // 34: covey.events.v1.Events.Commit:input_type -> covey.events.v1.CommitRequest
+	5,  // 35: covey.events.v1.Events.Lease:input_type -> covey.events.v1.LeaseRequest
+	7,  // 36: covey.events.v1.Events.Renew:input_type -> covey.events.v1.RenewRequest
+	9,  // 37: covey.events.v1.Events.Read:input_type -> covey.events.v1.ReadRequest
+	11, // 38: covey.events.v1.Events.Get:input_type -> covey.events.v1.GetRequest
+	12, // 39: covey.events.v1.Events.EndTurn:input_type -> covey.events.v1.EndTurnRequest
+	16, // 40: covey.events.v1.Events.Range:input_type -> covey.events.v1.RangeRequest
+	18, // 41: covey.events.v1.Events.Inspect:input_type -> covey.events.v1.InspectRequest
+	21, // 42: covey.events.v1.Events.Browse:input_type -> covey.events.v1.BrowseRequest
+	24, // 43: covey.events.v1.Events.Cancel:input_type -> covey.events.v1.CancelRequest
+	30, // 44: covey.events.v1.Events.CountGroup:input_type -> covey.events.v1.CountGroupRequest
+	26, // 45: covey.events.v1.Events.ListGroups:input_type -> covey.events.v1.ListGroupsRequest
+	55, // 46: covey.events.v1.Events.Survey:input_type -> covey.events.v1.SurveyRequest
+	32, // 47: covey.events.v1.Events.Holding:input_type -> covey.events.v1.HoldingRequest
+	35, // 48: covey.events.v1.Events.Blobs:input_type -> covey.events.v1.BlobsRequest
+	37, // 49: covey.events.v1.Events.Referrers:input_type -> covey.events.v1.ReferrersRequest
+	39, // 50: covey.events.v1.Copies.Copy:input_type -> covey.events.v1.CopyRequest
+	2,  // 51: covey.events.v1.Events.Commit:output_type -> covey.events.v1.CommitResponse
+	6,  // 52: covey.events.v1.Events.Lease:output_type -> covey.events.v1.LeaseResponse
+	8,  // 53: covey.events.v1.Events.Renew:output_type -> covey.events.v1.RenewResponse
+	10, // 54: covey.events.v1.Events.Read:output_type -> covey.events.v1.ReadResponse
+	15, // 55: covey.events.v1.Events.Get:output_type -> covey.events.v1.GetResponse
+	13, // 56: covey.events.v1.Events.EndTurn:output_type -> covey.events.v1.EndTurnResponse
+	17, // 57: covey.events.v1.Events.Range:output_type -> covey.events.v1.RangeResponse
+	20, // 58: covey.events.v1.Events.Inspect:output_type -> covey.events.v1.InspectResponse
+	23, // 59: covey.events.v1.Events.Browse:output_type -> covey.events.v1.BrowseResponse
+	25, // 60: covey.events.v1.Events.Cancel:output_type -> covey.events.v1.CancelResponse
+	31, // 61: covey.events.v1.Events.CountGroup:output_type -> covey.events.v1.CountGroupResponse
+	27, // 62: covey.events.v1.Events.ListGroups:output_type -> covey.events.v1.ListGroupsResponse
+	56, // 63: covey.events.v1.Events.Survey:output_type -> covey.events.v1.SurveyResponse
+	33, // 64: covey.events.v1.Events.Holding:output_type -> covey.events.v1.HoldingResponse
+	36, // 65: covey.events.v1.Events.Blobs:output_type -> covey.events.v1.BlobsResponse
+	38, // 66: covey.events.v1.Events.Referrers:output_type -> covey.events.v1.ReferrersResponse
+	40, // 67: covey.events.v1.Copies.Copy:output_type -> covey.events.v1.CopyResponse
+	51, // [51:68] is the sub-list for method output_type
+	34, // [34:51] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_events_eventspb_service_proto_init() }
@@ -2995,7 +3073,7 @@ func file_events_eventspb_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_events_eventspb_service_proto_rawDesc), len(file_events_eventspb_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   42,
+			NumMessages:   43,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

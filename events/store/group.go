@@ -1,7 +1,9 @@
 package store
 
 import (
+	"cmp"
 	"iter"
+	"maps"
 	"slices"
 
 	"github.com/covey-dev/covey/events"
@@ -257,6 +259,27 @@ func (v *view) groupInfo(id uint64) *eventspb.GroupInfo {
 	return info
 }
 
+// groupQueues divides the live messages and the dead letters that a group counts by their queues.
+func (v *view) groupQueues(id uint64) []*eventspb.GroupQueue {
+	g := &storepb.Group{}
+	v.read(groups, number(nil, id), g)
+	byName := map[string]*eventspb.GroupQueue{}
+	for _, share := range g.GetShares() {
+		owner := &storepb.Owner{}
+		if counted(share) == 0 || !v.read(owners, number(nil, share.GetList()), owner) {
+			continue
+		}
+		q := cmp.Or(byName[owner.GetQueue()], &eventspb.GroupQueue{Queue: owner.GetQueue()})
+		byName[owner.GetQueue()] = q
+		if share.GetDead() {
+			q.Dead = counted(share)
+		} else {
+			q.Live = counted(share)
+		}
+	}
+	return slices.SortedFunc(maps.Values(byName), func(a, b *eventspb.GroupQueue) int { return cmp.Compare(a.GetQueue(), b.GetQueue()) })
+}
+
 // Unfinished returns the number of live messages that the group with an ID counts.
 func (st *Store) Unfinished(id uint64) (n uint64, err error) {
 	err = st.read(func(v *view) { n = v.groupInfo(id).GetWaiting() })
@@ -269,7 +292,7 @@ func (st *Store) Groups(req *eventspb.ListGroupsRequest, leases Leases) (*events
 	err := st.read(func(v *view) {
 		results := events.Name(events.KindResult, req.GetApp(), "")
 		add := func(name string, id uint64) {
-			res.Groups = append(res.Groups, &eventspb.NamedGroup{Name: name, Id: id, Info: v.countGroup(id, leases)})
+			res.Groups = append(res.Groups, &eventspb.NamedGroup{Name: name, Id: id, Info: v.countGroup(id, leases), Queues: v.groupQueues(id)})
 		}
 		if names := req.GetNames(); len(names) > 0 {
 			for _, name := range names[:min(len(names), pageEntries)] {

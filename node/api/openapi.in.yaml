@@ -509,7 +509,7 @@ components:
       name: key
       in: path
       required: true
-      description: Up to 1024 bytes of UTF-8, which may include slashes.
+      description: Up to 1024 bytes of UTF-8, percent-encoded. It may be a URL, or have empty and dot segments.
       schema: {type: string, maxLength: 1024}
     path.kind:
       name: kind
@@ -769,7 +769,7 @@ components:
     audit.contains:
       name: contains
       in: query
-      description: Text that the actor, the action, the object or the detail must contain, in any case.
+      description: Text that a record must contain, in any case, such as an actor, an object as APP/NAME, or an outcome.
       schema: {type: string}
     execution.status:
       name: status

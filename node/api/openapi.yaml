@@ -789,6 +789,7 @@ paths:
         - {$ref: '#/components/parameters/execution.status'}
         - {$ref: '#/components/parameters/execution.version'}
         - {$ref: '#/components/parameters/execution.prefix'}
+        - {$ref: '#/components/parameters/group'}
         - {$ref: '#/components/parameters/open'}
         - {$ref: '#/components/parameters/marker'}
         - {$ref: '#/components/parameters/max'}
@@ -2356,7 +2357,7 @@ paths:
       x-experimental: true
   /v1/apps/{app}/tables/{table}/items:
     get:
-      description: A typed table's are plain JSON, and are in order only within a partition. Its prefix is a JSON object with the partition key and optionally the beginning of the sort key, or else the beginning of the partition key, which takes a scan.
+      description: A typed table's are plain JSON, and are in order only within a partition. Its prefix is a JSON object with the partition key, the beginning of the sort key, or both. Any other prefix is the beginning of the partition key. Without a whole partition key, the search takes a scan.
       operationId: items
       parameters:
         - {$ref: '#/components/parameters/path.app'}
@@ -3686,7 +3687,7 @@ components:
       name: arch
       schema: {type: string}
     audit.contains:
-      description: Text that the actor, the action, the object or the detail must contain, in any case.
+      description: Text that a record must contain, in any case, such as an actor, an object as APP/NAME, or an outcome.
       in: query
       name: contains
       schema: {type: string}
@@ -3877,7 +3878,7 @@ components:
       schema: {type: string}
     path.id: {in: path, name: id, required: true, schema: {type: string}}
     path.key:
-      description: Up to 1024 bytes of UTF-8, which may include slashes.
+      description: Up to 1024 bytes of UTF-8, percent-encoded. It may be a URL, or have empty and dot segments.
       in: path
       name: key
       required: true
@@ -4140,6 +4141,9 @@ components:
       properties:
         function: {description: '`function` is APP/NAME, if the alert is about a function.', type: string}
         remedy: {type: string}
+        rollback:
+          $ref: '#/components/schemas/Rollback'
+          description: '`rollback` is the one that the remedy recommends, if any.'
         severity: {enum: [critical, warning], type: string}
         text: {type: string}
         version:
@@ -4745,6 +4749,7 @@ components:
         failed: {type: boolean}
         function: {type: string}
         last: {description: The rest describes the latest of the calls., format: date-time, type: string}
+        outcome: {type: string}
         request_id: {type: string}
         took_ms: {type: number}
         version: {minimum: 0, type: integer}
@@ -5749,6 +5754,17 @@ components:
           type: integer
       required: [group, waiting, running, succeeded, failed, cancelled, total]
       type: object
+    GroupExecutions:
+      description: GroupExecutions counts the executions of one function in a group.
+      properties:
+        failed: {description: '`failed` includes those that have timed out.', minimum: 0, type: integer}
+        function: {type: string}
+        more: {description: '`more` means that only about the first 5,000 have been counted.', type: boolean}
+        open: {minimum: 0, type: integer}
+        stopped: {minimum: 0, type: integer}
+        succeeded: {minimum: 0, type: integer}
+      required: [function, open, succeeded, failed, stopped]
+      type: object
     GroupQuery:
       description: GroupQuery selects a page of an app's groups.
       properties:
@@ -5762,6 +5778,18 @@ components:
           description: '`name` selects one group instead. Only then does a map''s report have its failed inputs.'
           type: string
         prefix: {description: '`prefix` selects the groups whose names begin with it.', type: string}
+      type: object
+    GroupQueue:
+      description: GroupQueue is the part of a group that one queue holds.
+      properties:
+        dead_letters: {minimum: 0, type: integer}
+        holds:
+          description: '`holds` says what its messages are. Those of executions are their invocations, and the calls that they make.'
+          enum: [calls, messages, executions]
+          type: string
+        queue: {description: '`queue` is KIND/NAME.', type: string}
+        unfinished: {minimum: 0, type: integer}
+      required: [queue, holds, unfinished, dead_letters]
       type: object
     GroupStatus:
       description: GroupStatus describes a Raft group as its leader sees it. Without a leader, only `name` and `behind` are set.
@@ -5786,7 +5814,7 @@ components:
     Groups:
       description: Groups is a page of groups, in the order of their names.
       properties:
-        items: {items: {$ref: '#/components/schemas/Group'}, type: array}
+        items: {items: {$ref: '#/components/schemas/SurveyedGroup'}, type: array}
         next: {description: '`previous` and `next` lead to the adjacent pages, if there are any.', type: string}
         previous: {description: '`previous` and `next` lead to the adjacent pages, if there are any.', type: string}
       required: [items]
@@ -7139,6 +7167,19 @@ components:
       properties: {revision: {minimum: 0, type: integer}}
       required: [revision]
       type: object
+    Rollback:
+      description: Rollback takes the calls away from a failing version. It either moves an alias to a version, or returns the app to a release.
+      properties:
+        alias: {type: string}
+        canary: {description: '`canary` means that it only ends the split of the alias live.', type: boolean}
+        release: {minimum: 0, type: integer}
+        revision:
+          description: '`revision` is the alias''s present one, or else the app''s present release.'
+          minimum: 0
+          type: integer
+        version: {minimum: 0, type: integer}
+      required: [revision]
+      type: object
     RollbackRequest:
       description: RollbackRequest moves an alias back.
       properties:
@@ -7297,6 +7338,10 @@ components:
         cause: {description: '`cause` is that of the last failure, as a Survey names it.', type: string}
         error_type:
           description: '`error_type` is the type of the error with which the handler has failed last, such as ValueError.'
+          type: string
+        failed_before:
+          description: '`failed_before` spares the calls that have failed at or after this time. Only a redrive takes it.'
+          format: date-time
           type: string
         function: {type: string}
         group:
@@ -7891,6 +7936,38 @@ components:
         selector:
           $ref: '#/components/schemas/Selector'
           description: '`selector` selects the calls to count. Its status only chooses those to list. With an ID, the survey has just that call, if it exists, and no counts.'
+      type: object
+    SurveyedGroup:
+      description: SurveyedGroup is a group's counts, with the places of its work.
+      properties:
+        cancelled:
+          description: '`cancelled` includes those that were replaced or purged.'
+          minimum: 0
+          type: integer
+        executions:
+          description: '`executions` counts those that were started in the group, by function. The other counts leave them out, except while their code waits for its turn or runs.'
+          items: {$ref: '#/components/schemas/GroupExecutions'}
+          type: array
+        failed:
+          description: '`failed` includes the dead letters. A redrive moves one back to `waiting`.'
+          minimum: 0
+          type: integer
+        group: {type: string}
+        map:
+          $ref: '#/components/schemas/MapReport'
+          description: '`map` is set if the group is a map''s. It also counts the inputs that have no call yet.'
+        queues:
+          description: '`queues` has those with its unfinished calls and messages, or with its dead letters.'
+          items: {$ref: '#/components/schemas/GroupQueue'}
+          type: array
+        running: {minimum: 0, type: integer}
+        succeeded: {minimum: 0, type: integer}
+        total: {description: '`total` is the sum of the other five.', minimum: 0, type: integer}
+        waiting:
+          description: '`waiting` includes those that wait for a delay or a retry.'
+          minimum: 0
+          type: integer
+      required: [group, waiting, running, succeeded, failed, cancelled, total]
       type: object
     TableStatus:
       description: TableStatus is the state of a typed table's data.

@@ -31,6 +31,7 @@ func (c *Client) executionPage(ctx context.Context, app string, q wire.Execution
 			"marker": {cmp.Or(marker, q.Marker)}, "max": {fmt.Sprint(size)},
 		}
 		setString(query, "prefix", q.Prefix)
+		setString(query, "group", q.Group)
 		return get[wire.Executions](ctx, c, appPath(app, "executions")+"?"+query.Encode())
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/nodetest"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -122,7 +123,7 @@ func TestConsoleHasTheRightsOfItsToken(t *testing.T) {
 	for name := range strings.FieldsSeq("rollback shift drain") {
 		admin.expect("GET", "actions/"+name+query, "", 200, "covey ")
 	}
-	for name := range strings.FieldsSeq("rollback shift promote undo restore pause resume repair repair-all drain undrain retry cancel redrive discard hasten delete") {
+	for name := range strings.FieldsSeq("rollback shift promote undo restore pause resume repair repair-all drain undrain retry cancel retry-group cancel-group redrive discard hasten delete") {
 		reader.expect("POST", "actions/"+name+query, reader.origin, 403, "lacks the")
 	}
 	reader.expect("POST", "functions/default/noted/call", reader.origin, 403, "")
@@ -179,6 +180,9 @@ func playScenes(t *testing.T, scheme, scenes string) {
 	chromium, playwright, axe := testenv.Program(t, "chromium-headless-shell"), testenv.Dependency(t, "playwright"), testenv.Dependency(t, "axe")
 	testenv.Program(t, "/usr/bin/python3")
 	c := newCluster(t, 1)
+	if strings.Contains(scenes, "groups") {
+		nodetest.Deploy(t, c.client(), "shop/nap", builtExample("durable"), wire.FunctionSpec{Durable: true})
+	}
 	admin, _ := c.visit(t, c.token)
 	origin := admin.origin
 	if scheme != "" {
@@ -206,6 +210,16 @@ func TestIntegrationConsoleShowsTheWork(t *testing.T) {
 	t.Run("behind nginx", func(t *testing.T) { playScenes(t, "", "failures objects") })
 }
 
+// The scenes are in testdata/consoletruth.js.
+func TestIntegrationConsoleTellsTheTruth(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	for _, scene := range []string{"causes", "groups", "arrivals", "remedies", "outage", "searches"} {
+		t.Run(scene+" on a desktop", func(t *testing.T) { playScenes(t, "", "looks mouse "+scene) })
+		t.Run(scene+" on a phone", func(t *testing.T) { playScenes(t, "", "phone "+scene) })
+	}
+}
+
 // console follows a trigger of a topic from its lag to its dead letters.
 func (k *kafkaRig) console(t *testing.T) {
 	k.topic(t, "seen", 1)
@@ -230,7 +244,7 @@ func (k *kafkaRig) console(t *testing.T) {
 	k.handle(func(context.Context, relayed) any { return make(chan int) }) // it has no JSON, so the function fails
 	_, resume, _ := strings.Cut(paused, `href="/console/actions/resume`)
 	resume, _, _ = strings.Cut(resume, `"`)
-	admin.expect("POST", "actions/resume"+html.UnescapeString(resume), admin.origin, 200, "is active")
+	admin.expect("POST", "actions/resume"+html.UnescapeString(resume), admin.origin, 200, "Resumed the trigger")
 	admin.expect("GET", "queues/default/trigger/seen?status=failed", "", 200, "2 failed messages")
 	admin.expect("GET", "queues/default/trigger/seen?status=failed", "", 200, "JSONDecodeError")
 	admin.expect("GET", "actions/redrive?app=default&queue=trigger/seen", "", 200, "Retry 2 dead letters of trigger/seen")

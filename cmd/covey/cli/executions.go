@@ -95,6 +95,7 @@ func filterFlags(cmd *cobra.Command, q *wire.ExecutionQuery) {
 	cmd.Flags().StringVar(&q.Status, "status", "", "select only those with this status ("+statuses+")")
 	cmd.Flags().BoolVar(&q.Open, "open", false, "select the executions that have not ended")
 	cmd.Flags().Uint64Var(&q.Version, "on-version", 0, "select the executions on this version")
+	groupFlag(cmd, &q.Group, "select the executions that were started in this group")
 	completeFlag(cmd, "status", strings.Split(statuses, ", ")...)
 }
 

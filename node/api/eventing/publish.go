@@ -21,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/cloudevent"
+	"github.com/covey-dev/covey/events/durable"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/events/publish"
@@ -60,6 +61,7 @@ type Messages struct {
 	Publisher Publisher
 	Calls     Calls
 	Past      Past
+	Durable   *durable.Engine
 	Bodies    *rest.Bodies
 	Clock     clock.Clock
 }

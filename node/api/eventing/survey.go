@@ -182,7 +182,7 @@ func (s *Messages) surveyGroups(c *rest.Request, in wire.GroupQuery) error {
 	req := &eventspb.ListGroupsRequest{
 		App: string(rest.AppOf(c.R)), Prefix: in.Prefix, From: in.After + in.Before, Backward: in.Before != "", Max: int32(cmp.Or(in.Limit, defaultListed)),
 	}
-	out := wire.Groups{Items: []wire.Group{}}
+	out := wire.Groups{Items: []wire.SurveyedGroup{}}
 	if in.Name != "" {
 		req.Names = []string{in.Name}
 	} else if in.Maps {
@@ -199,7 +199,7 @@ func (s *Messages) surveyGroups(c *rest.Request, in wire.GroupQuery) error {
 		return err
 	}
 	for _, g := range found.GetGroups() {
-		group := submission.Group(g.GetName(), g.GetInfo())
+		group := s.surveyedGroup(req.GetApp(), g)
 		report := reports[g.GetName()]
 		var failures []byte
 		if in.Name != "" && len(report) > 0 {
@@ -212,10 +212,45 @@ func (s *Messages) surveyGroups(c *rest.Request, in wire.GroupQuery) error {
 		}
 		out.Items = append(out.Items, group)
 	}
+	if !in.Maps { // a map counts its own inputs
+		if err := s.addExecutions(c.R.Context(), req.GetApp(), out.Items); err != nil {
+			return err
+		}
+	}
 	if n := len(out.Items); n > 0 && req.Names == nil {
-		out.Previous, out.Next = neighbours(in.After, in.Before, out.Items[0].Group, out.Items[n-1].Group, found.GetMore())
+		out.Previous, out.Next = neighbours(in.After, in.Before, out.Items[0].Group.Group, out.Items[n-1].Group.Group, found.GetMore())
 	}
 	return c.Reply(http.StatusOK, out)
+}
+
+func (s *Messages) surveyedGroup(app string, g *eventspb.NamedGroup) wire.SurveyedGroup {
+	out := wire.SurveyedGroup{Group: submission.Group(g.GetName(), g.GetInfo())}
+	for _, q := range g.GetQueues() {
+		kind, _, name := trigger.OwnerOf(s.Control.View(), q.GetQueue())
+		holds := wire.HoldsMessages
+		if kind.Durable() {
+			holds = wire.HoldsExecutions
+		} else if s.Calls.HoldsCalls(app, q.GetQueue()) {
+			holds = wire.HoldsCalls
+		}
+		out.Queues = append(out.Queues, wire.GroupQueue{Queue: string(kind) + "/" + name, Holds: holds, Unfinished: q.GetLive(), DeadLetters: q.GetDead()})
+	}
+	return out
+}
+
+// addExecutions counts those of each group.
+func (s *Messages) addExecutions(ctx context.Context, app string, groups []wire.SurveyedGroup) error {
+	var names []string
+	for _, g := range groups {
+		names = append(names, g.Group.Group)
+	}
+	found, err := s.Durable.CountGroups(ctx, app, names)
+	for i, name := range names {
+		for _, counts := range found[name] {
+			groups[i].Executions = append(groups[i].Executions, wire.GroupExecutions(counts))
+		}
+	}
+	return err
 }
 
 // latestMaps returns the groups of an app's maps, the latest to report first.

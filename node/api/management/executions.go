@@ -41,7 +41,7 @@ func (s Executions) Routes() []rest.Route {
 	const execution = "/v1/apps/{app}/executions/{name}/{execution}"
 	routes := []rest.Route{
 		// Executions lists an app's durable executions, newest first. With a prefix, it lists those of one function by name.
-		{Method: "GET", Path: "/v1/apps/{app}/executions", Action: auth.Read, Handle: s.list, Out: wire.Executions{}, Params: "function execution.status execution.version execution.prefix open marker max"},
+		{Method: "GET", Path: "/v1/apps/{app}/executions", Action: auth.Read, Handle: s.list, Out: wire.Executions{}, Params: "function execution.status execution.version execution.prefix group open marker max"},
 		// Execution describes an execution, with a timeline of its latest events. Inputs, results and callback IDs
 		// also need the invoke scope.
 		{Method: "GET", Path: execution, Action: auth.Read, Handle: s.show, Out: wire.ExecutionDetail{}, Params: "marker max"},
@@ -72,7 +72,7 @@ func pagingOf(q *rest.Query) durable.Paging {
 func (s Executions) list(c *rest.Request) error {
 	in := c.Query()
 	q := durable.Query{
-		Function: in.Get("function"), Version: in.Uint("version"), Paging: pagingOf(in),
+		Function: in.Get("function"), Group: in.Get("group"), Version: in.Uint("version"), Paging: pagingOf(in),
 		Status: strings.ToUpper(in.Get("status")), Open: in.Bool("open"),
 	}
 	known := q.Status == "" || slices.Contains(durable.Statuses(), q.Status)

@@ -34,6 +34,8 @@ type ExecutionQuery struct {
 	Function, Status string
 	Version          uint64
 	Open             bool
+	// Group selects those of a group, except for the ones that another execution has started.
+	Group string
 	// Prefix selects a function's executions by the beginning of their names, and orders them by name.
 	Prefix string
 	// Marker is the previous page's Next. Limit is 100 by default.

@@ -18,6 +18,8 @@ type Selector struct {
 	// Since and Until bound the time at which a call was accepted. Until is exclusive.
 	Since time.Time `json:"since,omitzero"`
 	Until time.Time `json:"until,omitzero"`
+	// FailedBefore spares the calls that have failed at or after this time. Only a redrive takes it.
+	FailedBefore time.Time `json:"failed_before,omitzero"`
 }
 
 // Affected is the number of calls that a request has cancelled, redriven or deleted.

@@ -90,10 +90,49 @@ type GroupQuery struct {
 
 // Groups is a page of groups, in the order of their names.
 type Groups struct {
-	Items []Group `json:"items"`
+	Items []SurveyedGroup `json:"items"`
 	// Previous and Next lead to the adjacent pages, if there are any.
 	Previous string `json:"previous,omitempty"`
 	Next     string `json:"next,omitempty"`
+}
+
+// SurveyedGroup is a group's counts, with the places of its work.
+type SurveyedGroup struct {
+	Group
+	// Queues has those with its unfinished calls and messages, or with its dead letters.
+	Queues []GroupQueue `json:"queues,omitempty"`
+	// Executions counts those that were started in the group, by function. The other counts leave them out,
+	// except while their code waits for its turn or runs.
+	Executions []GroupExecutions `json:"executions,omitempty"`
+}
+
+// GroupQueue is the part of a group that one queue holds.
+type GroupQueue struct {
+	// Queue is KIND/NAME.
+	Queue string `json:"queue"`
+	// Holds says what its messages are. Those of executions are their invocations, and the calls that they make.
+	Holds       string `json:"holds" enum:"calls,messages,executions"`
+	Unfinished  uint64 `json:"unfinished"`
+	DeadLetters uint64 `json:"dead_letters"`
+}
+
+// What a [GroupQueue] holds.
+const (
+	HoldsCalls      = "calls"
+	HoldsMessages   = "messages"
+	HoldsExecutions = "executions"
+)
+
+// GroupExecutions counts the executions of one function in a group.
+type GroupExecutions struct {
+	Function  string `json:"function"`
+	Open      uint64 `json:"open"`
+	Succeeded uint64 `json:"succeeded"`
+	// Failed includes those that have timed out.
+	Failed  uint64 `json:"failed"`
+	Stopped uint64 `json:"stopped"`
+	// More means that only about the first 5,000 have been counted.
+	More bool `json:"more,omitempty"`
 }
 
 // FailedAttempt is one failed attempt of an asynchronous call or an event.

@@ -26,8 +26,9 @@ func actions() map[string]action {
 		"rollback": {"deploy", planRollback}, "shift": {"deploy", planShift}, "promote": {"deploy", planPromote}, "undo": {"deploy", planUndo},
 		"restore": {"deploy", planRestore}, "pause": {"deploy", planPause(true)}, "resume": {"deploy", planPause(false)},
 		"repair": {"deploy", planRepair}, "repair-all": {"deploy", planRepairAll}, "drain": {"admin", planDrain(true)}, "undrain": {"admin", planDrain(false)},
-		"retry": {"invoke", planRetry}, "cancel": {"invoke", planCancel},
-		"redrive": {"deploy", planLetters(false)}, "discard": {"deploy", planLetters(true)}, "hasten": {"deploy", planHasten}, "delete": {"deploy", planDelete},
+		"retry": {"invoke", planRetry}, "cancel": {"invoke", planCancel}, "retry-group": {"invoke", planRetryGroup}, "cancel-group": {"invoke", planCancelGroup},
+		"redrive": {"deploy", planMove(redriveMove())}, "discard": {"deploy", planMove(discardMove())},
+		"hasten": {"deploy", planHasten}, "delete": {"deploy", planMove(deleteMove())},
 	}
 }
 
@@ -43,9 +44,9 @@ type dialog struct {
 	Plan *wire.Plan
 	// Seen stands for what the dialog says beyond its link. The answer carries it, and counts only if it is still true.
 	Seen string
-	// covers replaces the comparison of the answer's Seen with the present one. It may be nil.
-	covers func(seen string) bool
-	// run returns what it has done, as a sentence.
+	// readsSeen means that run takes its target from the answer's Seen, which may therefore differ from the present one.
+	readsSeen bool
+	// run returns what it has done, as a sentence about the past. A page still shows it after later changes.
 	run func(ctx context.Context) (string, error)
 
 	// Risk is what the API wants confirmed, and Failure why the last answer had no effect.
@@ -108,14 +109,15 @@ func confirm(r *request) (*page, error) {
 		return p, nil
 	}
 	done := ""
-	if seen := r.PostForm.Get("seen"); seen == d.Seen || d.covers != nil && d.covers(seen) {
+	if d.readsSeen || r.PostForm.Get("seen") == d.Seen {
 		done, err = d.run(r.Context())
 	} else {
 		err = stale("this is how things are now")
 	}
 	if err == nil {
 		back, _ := url.Parse(d.Back) // isPage has parsed it, or the plan has built it
-		back.RawQuery = params(back.Query()).with("done", r.console.notices.issue(done, r.now.Add(LinkLifetime))).Encode()
+		notice := r.console.notices.issue(stamp(r.now)+" "+done, r.now.Add(LinkLifetime))
+		back.RawQuery = params(back.Query()).with("done", notice).Encode()
 		return &page{location: back.String()}, nil
 	}
 	if e, ok := errors.AsType[*client.Error](err); ok && e.Risk != "" {

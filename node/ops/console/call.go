@@ -5,7 +5,11 @@ import (
 	"context"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
+
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -40,13 +44,59 @@ func (d *callData) QueueLink() string {
 	return link(append([]string{"queues", d.App}, strings.SplitN(d.Queue, "/", 2)...)...)
 }
 
+// counted returns how many of the attempts that count towards its limit have failed.
+func (d *callData) counted() uint32 {
+	if d.Status == "running" || d.Status == "succeeded" {
+		return max(d.Attempts, 1) - 1
+	}
+	return d.Attempts
+}
+
+// Earlier returns how many of the listed attempts no longer count towards its limit, because a redrive has reset their numbers.
+func (d *callData) Earlier() int {
+	n := len(d.Failures.V)
+	for below := d.counted() + 1; n > 0 && d.Failures.V[n-1].Attempt < below; n-- {
+		below = d.Failures.V[n-1].Attempt
+	}
+	return n
+}
+
+// AllAttempts includes the earlier ones.
+func (d *callData) AllAttempts() int { return d.Earlier() + int(d.Attempts) }
+
+// NumberOf returns that of a listed attempt among all.
+func (d *callData) NumberOf(i int) int {
+	if i < d.Earlier() {
+		return i + 1
+	}
+	return d.Earlier() + int(d.Failures.V[i].Attempt)
+}
+
 // Forgotten returns how many failed attempts no node remembers.
 func (d *callData) Forgotten() int {
-	failed := int(d.Attempts)
-	if d.Status == "running" || d.Status == "succeeded" || d.Status == "cancelled" {
+	failed := int(d.counted())
+	if d.Status == "cancelled" { // its last attempt may have been stopped
 		failed--
 	}
-	return max(failed-len(d.Failures.V), 0)
+	return max(failed+d.Earlier()-len(d.Failures.V), 0)
+}
+
+// Progress returns the JSON that the handler has reported, without the API's escapes.
+func (d *callData) Progress() string {
+	text := jsontext.Value(slices.Clone(d.Call.V.Progress))
+	_ = text.Format() // an error leaves it unchanged
+	return string(text)
+}
+
+// Execution returns the name of the execution whose failure a dead letter reports, or "".
+func (d *callData) Execution() string {
+	var letter struct {
+		Execution string `json:"execution"`
+	}
+	if d.Message != nil && strings.HasPrefix(d.Queue, "run/") {
+		_ = json.Unmarshal(d.Message.Content(), &letter) // the queue's other messages have no body
+	}
+	return letter.Execution
 }
 
 // appPath returns a path of the API.
@@ -72,7 +122,7 @@ func (r *request) findCall(ctx context.Context, app, id string) (wire.SurveyItem
 		return wire.SurveyItem{}, err
 	}
 	if len(found.Items) == 0 {
-		return wire.SurveyItem{}, notFound("app %s has no call %.200s, or its result has expired", app, id)
+		return wire.SurveyItem{}, notFound("app %s has no call %.200s, or its result has expired; for a call of another app, choose that app first", app, id)
 	}
 	return found.Items[0], nil
 }
@@ -164,9 +214,9 @@ func (d *callData) page(r *request, noun string) *page {
 	p := &page{template: "call", Data: d, Title: fmt.Sprintf("%s is %s.", subject, d.Status)}
 	switch {
 	case d.Status == "failed":
-		p.Title, p.Tone = fmt.Sprintf("%s failed after %s.", subject, plural(d.Attempts, "attempt")), "bad"
+		p.Title, p.Tone = fmt.Sprintf("%s failed after %s.", subject, plural(d.AllAttempts(), "attempt")), "bad"
 	case d.WaitReason == wire.WaitRetrying:
-		p.Title, p.Tone = fmt.Sprintf("%s is waiting for a retry after %s.", subject, plural(d.Attempts, "attempt")), "warn"
+		p.Title, p.Tone = fmt.Sprintf("%s is waiting for a retry after %s.", subject, plural(d.AllAttempts(), "attempt")), "warn"
 	case d.WaitReason == wire.WaitDelayed:
 		p.Title = subject + " is waiting, because its sender has delayed it."
 	case d.Cancelling:

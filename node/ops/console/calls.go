@@ -23,7 +23,11 @@ type work struct {
 	Query  wire.SurveyQuery
 	Params params
 	Survey part[wire.Survey]
-	Pager  pager
+	// whole is loaded if the list has only one cause; see Totals.
+	whole part[wire.Survey]
+	Pager pager
+	// mapping means that the calls are those of a running map, which would go on without them.
+	mapping bool
 	// drawn and back are parameters of the actions.
 	drawn, back string
 	scopes      Scopes
@@ -43,18 +47,25 @@ func (c command) selecting(app string, s wire.Selector) command {
 	return c.flags("app", app, "function", s.Function, "group", s.Group, "status", s.Status, "error-type", s.ErrorType, "cause", s.Cause, "since", s.Since, "until", s.Until)
 }
 
+// drawn returns a time before which everything on the page has arrived. Calls and messages have theirs in milliseconds.
+func (r *request) drawn() time.Time { return r.now.Truncate(time.Millisecond).Add(time.Millisecond) }
+
 // loadWork starts the survey for a page. If the request names no status, it returns a redirect to the most urgent one instead.
 func (r *request) loadWork(w *work, app, queue string) (redirect *page, _ error) {
 	sel, err := selectorOf(r.params)
 	if err != nil {
 		return nil, err
 	}
-	*w = work{App: app, Params: r.params, scopes: r.scopes, drawn: stamp(r.now.Truncate(time.Millisecond).Add(time.Millisecond)), back: r.URL.EscapedPath() + r.params.With()}
+	*w = work{App: app, Params: r.params, scopes: r.scopes, drawn: stamp(r.drawn()), back: r.URL.EscapedPath() + r.params.With()}
 	w.Query = wire.SurveyQuery{Selector: sel, Queue: queue}
 	fetch := func(ctx context.Context) (wire.Survey, error) { return value(r.api.Survey(ctx, app, w.Query)) }
 	if sel.Status != "" {
 		w.Query.After, w.Query.Before, w.Query.Limit = r.params.Get("after"), r.params.Get("before"), rowsPerPage
 		load(r, &w.Survey, fetch)
+		if sel.Cause != "" {
+			all := wire.SurveyQuery{Selector: w.scope(), Queue: queue}
+			load(r, &w.whole, func(ctx context.Context) (wire.Survey, error) { return value(r.api.Survey(ctx, app, all)) })
+		}
 		return nil, nil
 	}
 	load(r, &w.Survey, fetch) // after an error, the next page shows it
@@ -73,6 +84,21 @@ func (w *work) finish() error {
 		return err
 	}
 	return nil
+}
+
+// scope returns the filters of the whole page. The status and the cause only choose what it lists.
+func (w *work) scope() wire.Selector {
+	sel := w.Query.Selector
+	sel.Status, sel.Cause = "", ""
+	return sel
+}
+
+// Totals returns the counts of the page's scope, for its headline and its tabs.
+func (w *work) Totals() part[wire.Survey] {
+	if w.Query.Selector.Cause != "" {
+		return w.whole
+	}
+	return w.Survey
 }
 
 // States returns the tabs.
@@ -132,6 +158,8 @@ func (w *work) buttons(suffix string, letters bool, changes ...string) (all []bu
 		all = w.offer("Retry"+suffix, "retry", changes...)
 	case status == "failed":
 		all = w.offer("Retry"+suffix, "redrive", changes...)
+	case w.mapping:
+		return nil
 	case w.ofCalls():
 		return w.offer("Cancel"+suffix, "cancel", changes...)
 	case status == "running", strings.HasPrefix(w.Query.Queue, "run/"): // executions need their messages
@@ -139,10 +167,7 @@ func (w *work) buttons(suffix string, letters bool, changes ...string) (all []bu
 	default:
 		return w.offer("Delete"+suffix, "delete", changes...)
 	}
-	if s := w.Query.Selector; s.ErrorType == "" && s.Since.IsZero() && s.Until.IsZero() { // a purge has no such filters
-		all = append(all, w.offer("Discard"+suffix, "discard", changes...)...)
-	}
-	return all
+	return append(all, w.offer("Discard"+suffix, "discard", changes...)...)
 }
 
 // Buttons returns the actions on all that the page selects.
@@ -181,15 +206,15 @@ func (w *work) Link(item wire.SurveyItem) string {
 	return to(link("calls", w.App), "id", item.ID)
 }
 
-// headline sums up the counts.
+// headline sums up the counts, and names their filters.
 func (w *work) headline() (title, tone string) {
-	found := w.Survey.V
+	found := w.Totals().V
 	switch {
-	case w.Survey.Err != nil:
+	case w.Totals().Err != nil:
 		return "The " + w.Noun() + "s cannot be counted.", "bad"
 	case found.Counting:
 		return "Counting the " + w.Noun() + "s…", ""
-	case found.Count("failed")+found.Count("retrying") > 0:
+	case found.DeadLetters+found.Count("retrying") > 0:
 		tone = "warn"
 	}
 	counted := func(statuses ...string) (parts []string) {
@@ -201,13 +226,39 @@ func (w *work) headline() (title, tone string) {
 		return parts
 	}
 	parts := counted(states[:3]...)
+	filters := describe(w.scope())
 	if len(parts) == 0 {
-		return "No " + w.Noun() + " is waiting, running or failed.", ""
+		return fmt.Sprintf("No %s%s in %s is waiting, running or failed.", w.Noun(), filters, cmp.Or(w.Query.Queue, "app "+w.App)), ""
 	}
 	if reasons := counted(wire.WaitDelayed, wire.WaitRetrying); len(reasons) > 0 {
 		parts[0] += " (" + strings.Join(reasons, ", ") + ")"
 	}
-	return strings.Join(parts, ", ") + ".", tone
+	if note := retriable(found.DeadLetters, found.Count("failed")); note != "" {
+		parts[len(parts)-1] += " (" + note + ")"
+	}
+	title = strings.Join(parts, ", ") + "."
+	if filters != "" {
+		title = fmt.Sprintf("The %ss%s: %s", w.Noun(), filters, title)
+	}
+	return title, tone
+}
+
+// retriable says how many of the failed ones can be retried, unless all can. The others have no dead letter, as after a discard.
+func retriable(n, failed uint64) string {
+	switch {
+	case n >= failed:
+		return ""
+	case n == 0:
+		return "none left to retry"
+	}
+	return number(n) + " left to retry"
+}
+
+// isEmpty reports whether the page's scope is known to have no call in any state.
+func (w *work) isEmpty() bool {
+	totals := w.Totals()
+	has := func(state string) bool { return totals.V.Count(state) > 0 }
+	return totals.Err == nil && !totals.V.Counting && !slices.ContainsFunc(states, has)
 }
 
 // chooseApp returns the apps that the token sees. Unless the request names one, it also returns a redirect to the busiest.
@@ -242,6 +293,8 @@ func calls(r *request) (*page, error) {
 		// Held has the queues of calls that something holds back.
 		Held   part[[]queueRow]
 		Inputs *failedInputs
+		// Function is loaded only to tell a mistyped name.
+		Function part[wire.Function]
 	}
 	apps, redirect, err := r.chooseApp()
 	app := r.params.Get("app")
@@ -264,27 +317,40 @@ func calls(r *request) (*page, error) {
 		return rows, err
 	})
 	load(r, &d.Held, func(ctx context.Context) ([]queueRow, error) { return r.queues(ctx, []string{app}) })
+	if sel.Function != "" {
+		load(r, &d.Function, func(ctx context.Context) (wire.Function, error) { return value(r.api.Function(ctx, app, sel.Function)) })
+	}
 	r.loading.Wait()
 	function := sel.Function
 	ofMap := sel.Group != "" && len(d.Groups.V) == 1 && d.Groups.V[0].Map != nil
 	if ofMap {
 		function = d.Groups.V[0].Map.Function
 	}
-	noneWaits := !d.Work.Survey.V.Counting && d.Work.Survey.V.Count("ready") == 0
-	d.Held.V = first(slices.DeleteFunc(d.Held.V, func(q queueRow) bool {
+	noneWaits := !d.Work.Totals().V.Counting && d.Work.Totals().V.Count("ready") == 0
+	d.Held.V = slices.DeleteFunc(d.Held.V, func(q queueRow) bool {
 		unrelated := q.Kind != "async" || noneWaits || function != "" && q.Name != function
 		return unrelated || q.Ready == 0 || q.Remedy() == ""
-	}), 3)
+	})
 	p := &page{template: "calls", Section: "Calls", Command: covey("invocation list --async").selecting(app, sel), Data: &d}
 	p.Title, p.Tone = d.Work.headline()
-	if ofMap {
-		run := d.Groups.V[0]
-		d.Inputs = run.failedInputs(r.params)
-		p.Title = run.headline()
-		p.Command = covey("invocation count").flags("app", app, "group", sel.Group) + "; " + p.Command
-		if run.Failures > 0 {
-			p.Tone = "warn"
+	if sel.Group != "" && len(d.Groups.V) == 1 {
+		g := d.Groups.V[0]
+		d.Inputs = g.failedInputs(r.params)
+		d.Work.mapping = g.Mapping()
+		switch {
+		case !g.exists() && d.Work.isEmpty():
+			p.Title, p.Tone = fmt.Sprintf("App %s has no group “%s”.", app, visible(sel.Group)), "warn"
+			d.Groups.V = nil
+		case ofMap || g.Mixed():
+			p.Title = g.headline()
+			p.Command = covey("invocation count").flags("app", app, "group", sel.Group) + "; " + p.Command
+			if g.Failures > 0 {
+				p.Tone = "warn"
+			}
 		}
+	}
+	if err := d.Function.Err; err != nil && statusOf(err) < 500 && d.Work.isEmpty() {
+		p.Title, p.Tone = fmt.Sprintf("App %s has no function “%s”.", app, visible(sel.Function)), "warn"
 	}
 	return p, d.Work.finish()
 }

@@ -52,7 +52,14 @@ func nodes(r *request) (*page, error) {
 	}))
 	s := d.Status.V
 	p := &page{template: "nodes", Section: "Nodes", Command: "covey node list", Data: &d}
-	p.Title = fmt.Sprintf("%d of %s up; tolerates %s.", s.Alive, plural(len(d.Nodes.V), "node"), plural(s.FaultTolerance, "failure"))
+	drained := ""
+	switch n := len(slices.DeleteFunc(slices.Clone(d.Nodes.V), func(n wire.NodeStatus) bool { return !n.Alive || !n.Draining })); {
+	case n > 0 && n >= s.Alive:
+		drained, p.Tone = ", but all are draining, so none takes calls", "bad"
+	case n > 0:
+		drained, p.Tone = fmt.Sprintf(", %d of them draining", n), "warn"
+	}
+	p.Title = fmt.Sprintf("%d of %s up%s; tolerates %s.", s.Alive, plural(len(d.Nodes.V), "node"), drained, plural(s.FaultTolerance, "failure"))
 	if s.ZoneMayFail {
 		p.Title += " Any one zone may fail."
 	} else if s.Zones > 0 {

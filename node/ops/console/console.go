@@ -92,6 +92,9 @@ func New(cfg Config) *Console {
 	static, _ := fs.Sub(files, "static") // the name is valid
 	mux.Handle("GET "+Prefix+"static/", http.StripPrefix(Prefix+"static", http.FileServerFS(static)))
 	mux.Handle("GET /{$}", http.RedirectHandler(Prefix, http.StatusSeeOther))
+	mux.HandleFunc("GET /", func(w http.ResponseWriter, r *http.Request) {
+		c.render(w, r, errorPage(notFound("the console has no page at this address")))
+	})
 	c.handler = http.NewCrossOriginProtection().Handler(http.MaxBytesHandler(mux, maxForm))
 	return c
 }
@@ -132,8 +135,9 @@ type page struct {
 	// Command shows the same on the command line.
 	Command command
 	Data    any
-	// Notice is the outcome of the action that has led here.
+	// Notice is the outcome of the action that has led here, and Acted its time.
 	Notice   string
+	Acted    time.Time
 	URL      string
 	Params   params
 	Now      time.Time
@@ -150,6 +154,8 @@ type request struct {
 	scopes  Scopes
 	api     *client.Client
 	now     time.Time
+	// listed counts the messages that a dialog has noted; see maxListed.
+	listed int
 
 	loading sync.WaitGroup
 }
@@ -198,7 +204,7 @@ func (c *Console) signedIn(build func(*request) (*page, error)) http.Handler {
 			}
 		}
 		if err != nil {
-			p = &page{template: "error", status: statusOf(err), Title: http.StatusText(statusOf(err)), Tone: "bad", Data: err}
+			p = errorPage(err)
 		}
 		if p.location != "" {
 			http.Redirect(w, r, p.location, http.StatusSeeOther)
@@ -233,6 +239,10 @@ func checkApp(apps []string, app string) error {
 	return nil
 }
 
+func errorPage(err error) *page {
+	return &page{template: "error", status: statusOf(err), Title: http.StatusText(statusOf(err)), Tone: "bad", Data: err}
+}
+
 func statusOf(err error) int {
 	if e, ok := errors.AsType[*client.Error](err); ok {
 		return e.Status
@@ -246,7 +256,9 @@ func (c *Console) render(w http.ResponseWriter, r *http.Request, p *page) {
 	p.URL = r.URL.RequestURI()
 	p.Params = params(r.URL.Query())
 	p.Now = c.cfg.Now()
-	p.Notice = c.notices.token(p.Params.Get("done"), p.Now, false)
+	acted, notice, _ := strings.Cut(c.notices.token(p.Params.Get("done"), p.Now, false), " ")
+	p.Notice = notice
+	p.Acted, _ = time.Parse(time.RFC3339, acted) // it is empty without a notice
 	var text bytes.Buffer
 	if err := c.templatesFor(p.Scopes)[p.template].ExecuteTemplate(&text, "layout.html", p); err != nil {
 		c.cfg.Logger.Error().Err(err).Str("page", p.template).Msg("cannot render a page of the console")

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -39,12 +40,12 @@ func browse(t *testing.T, target string) string {
 		"/v1/apps/shop/sources/bucket/files": wire.Source{App: "shop", Name: "files"},
 
 		"/v1/apps/shop/survey": wire.Survey{Counting: true},
-		"/v1/apps/shop/survey/groups": wire.Groups{Items: []wire.Group{{Group: "map:nightly", Failed: 70, Total: 70, Map: &wire.MapReport{
+		"/v1/apps/shop/survey/groups": wire.Groups{Items: []wire.SurveyedGroup{{Group: wire.Group{Group: "map:nightly", Failed: 70, Total: 70, Map: &wire.MapReport{
 			Function: "invoice", Status: wire.MapFinished, Total: 70, Failed: 70, Failures: &wire.MapFailures{Causes: []wire.MapCause{
 				{Cause: "invalid JSON", Count: 1, Inputs: []wire.FailedInput{{Name: "<b>.json", Error: "invalid JSON"}}},
 				{Cause: "KeyError: #", Count: 60, Inputs: []wire.FailedInput{{Name: "line 7", Call: "c7", Error: "KeyError: 7"}}},
 			}},
-		}}}},
+		}}}}},
 
 		"/v1/apps":              wire.List[wire.App]{Items: []wire.App{{Name: "shop"}}},
 		"/v1/apps/shop/secrets": wire.List[wire.Secret]{Items: []wire.Secret{{App: "shop", Name: "stripe", UsedBy: []string{"invoice"}}}},
@@ -69,7 +70,12 @@ func browse(t *testing.T, target string) string {
 		}
 		_ = json.NewEncoder(w).Encode(replies[r.URL.Path])
 	})
-	c := New(Config{API: api, APIPort: "7070", Now: time.Now, Check: func(string) (Scopes, error) { return Scopes{Invoke: true, Deploy: true}, nil }})
+	return render(now, target, api)
+}
+
+// render returns a page of a console whose clock stands still.
+func render(now time.Time, target string, api http.HandlerFunc) string {
+	c := New(Config{API: api, APIPort: "7070", Now: func() time.Time { return now }, Check: func(string) (Scopes, error) { return Scopes{Invoke: true, Deploy: true}, nil }})
 	w, r := httptest.NewRecorder(), httptest.NewRequest("GET", Prefix+target, nil)
 	r.AddCookie(&http.Cookie{Name: cookieName(r), Value: c.sessions.issue("token", now.Add(time.Hour))})
 	c.ServeHTTP(w, r)
@@ -82,7 +88,7 @@ func TestPagesLeadToTheFailingFunction(t *testing.T) {
 		page, lacks string
 		inOrder     []string
 	}{
-		{"", "use a shell", []string{"KeyError", `functions/shop/invoice">Open`, `functions/blog/feed">Open`, "<h2>"}},
+		{"", "Roll back", []string{"KeyError", "use a shell", `functions/shop/invoice">Open`, `functions/blog/feed">Open`, "<h2>"}},
 		{"functions/shop/invoice", "<vat>", []string{"is failing", "KeyError: &lt;vat&gt;", "invocations/r2", "<h2>Traffic"}},
 		{"functions/shop/invoice", "<h2>Logs", []string{`?tab=overview" aria-current`, "up to 5", "up to 70 MiB"}},
 		{"functions/shop/invoice?tab=settings", "<h2>Traffic", []string{"is failing", "env REGION", "max instances", "731"}},
@@ -91,6 +97,7 @@ func TestPagesLeadToTheFailingFunction(t *testing.T) {
 		}},
 		{"calls?app=shop&status=failed&group=map:nightly&input_cause=invalid+JSON", "line 7", []string{"1 failed input<", "&lt;b&gt;.json"}},
 		{"actions/retry?app=shop", "<button class=\"primary", []string{"Counting what this would affect"}},
+		{"calls?app=shop&status=waiting", "No call", []string{"Counting the calls…", "Counting…"}},
 		{"nodes", "up to 97", []string{"<h2>CPU", "up to 85%", "up to 12%"}},
 		{"domains", "covey.yaml", []string{"1 with a problem", "shop.example.com", "no DNS record"}},
 		{"secrets", "lacks", []string{"1 secret.", "stripe", "invoice"}},
@@ -196,5 +203,43 @@ func TestARateCoversTheLastHalfMinute(t *testing.T) {
 		if got := r.observe([2]string{"app", "group"}, uint64(step.done), start.Add(time.Duration(step.second)*time.Second)); got != step.want {
 			t.Errorf("after %d s, the rate is %v, want %v", step.second, got, step.want)
 		}
+	}
+}
+
+func TestAnAnswerCarriesTheNumbersOfItsMessages(t *testing.T) {
+	t.Parallel()
+	seqs := []uint64{1<<40 + 7}
+	for len(seqs) < maxListed {
+		seqs = append(seqs, seqs[len(seqs)-1]+uint64(len(seqs)%2000+1))
+	}
+	newestFirst := slices.Clone(seqs)
+	slices.Reverse(newestFirst)
+	text := packNumbers(newestFirst)
+	if !slices.Equal(unpackNumbers(text), seqs) || len(text) > maxForm-1<<10 {
+		t.Errorf("the numbers have changed, or their %d bytes do not fit a form", len(text))
+	}
+	if got := unpackNumbers("-1.5."); got != nil {
+		t.Errorf("a damaged answer selects %v", got)
+	}
+}
+
+func TestACanarysFiguresBeginWithItsSplit(t *testing.T) {
+	t.Parallel()
+	now := time.Date(2027, 1, 2, 3, 40, 0, 0, time.UTC)
+	split := wire.Alias{Name: "live", Version: 1, Other: 2, OtherWeight: 0.1, Updated: now.Add(-10 * time.Minute)}
+	body := render(now, "functions/shop/cart", func(w http.ResponseWriter, r *http.Request) {
+		calls := uint64(160)
+		if since, _ := time.Parse(time.RFC3339, r.URL.Query().Get("since")); since.Equal(split.Updated) {
+			calls = 54
+		}
+		_ = json.NewEncoder(w).Encode(map[string]any{
+			"/v1/apps/shop/functions/cart":          wire.Function{App: "shop", Name: "cart", Live: 1, Aliases: []wire.Alias{split}},
+			"/v1/apps/shop/functions/cart/versions": wire.List[wire.Version]{Items: []wire.Version{{Number: 1}, {Number: 2}}},
+			"/v1/history":                           wire.History{Rows: []wire.HistoryRow{{App: "shop", Function: "cart", Version: 1, Calls: calls}}},
+		}[r.URL.Path])
+	})
+	_, canary, _ := strings.Cut(body, `id="canary"`)
+	if canary, _, _ = strings.Cut(canary, "</div>"); !strings.Contains(canary, ">54<") || !strings.Contains(canary, "03:30:00 UTC") {
+		t.Errorf("the canary's table is:\n%s", canary)
 	}
 }

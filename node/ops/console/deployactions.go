@@ -1,10 +1,13 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -13,28 +16,68 @@ import (
 // This file has the actions on versions, triggers, executions and nodes.
 
 // liveAlias returns a function's alias live.
-func liveAlias(f wire.Function) (live wire.Alias) {
-	if at := slices.IndexFunc(f.Aliases, func(a wire.Alias) bool { return a.Name == "live" }); at >= 0 {
-		live = f.Aliases[at]
+func liveAlias(f wire.Function) wire.Alias { return aliasOf(f, "live") }
+
+// aliasOf returns the zero value if the function has no such alias.
+func aliasOf(f wire.Function, name string) (a wire.Alias) {
+	if at := slices.IndexFunc(f.Aliases, func(a wire.Alias) bool { return a.Name == name }); at >= 0 {
+		a = f.Aliases[at]
 	}
-	return live
+	return a
+}
+
+// remedyButtons returns the button for the rollback that an alert recommends, if it has one and the token may use it.
+func (s Scopes) remedyButtons(a wire.Alert) []button {
+	app, name, _ := strings.Cut(a.Function, "/")
+	var b button
+	switch rb := a.Rollback; {
+	case rb.Release != 0:
+		b = button{fmt.Sprintf("Roll %s back to release %d", app, rb.Release), s.actionLink("restore", "app", app, "to", rb.Release, "from", rb.Revision)}
+	case rb.Canary:
+		b = button{"Undo the canary", s.actionLink("undo", "app", app, "name", name, "revision", rb.Revision)}
+	case rb.Version != 0:
+		b = button{fmt.Sprint("Roll back to version ", rb.Version), s.actionLink("rollback", "app", app, "name", name, "alias", rb.Alias, "to", rb.Version, "revision", rb.Revision)}
+		if rb.Alias != "live" {
+			b.Label = fmt.Sprintf("Roll %s back to version %d", rb.Alias, rb.Version)
+		}
+	}
+	if b.Link == "" {
+		return nil
+	}
+	return []button{b}
+}
+
+// brokenWarning names those of an app's versions, given by function, that are known to fail.
+func (r *request) brokenWarning(app string, versions map[string]uint64) string {
+	past, _ := value(r.api.History(r.Context(), wire.HistoryQuery{App: app, Since: r.now.Add(-24 * time.Hour)})) // the dialog is right without it
+	var warnings []string
+	for _, function := range slices.Sorted(maps.Keys(versions)) {
+		if ran := past.Ran(app, function, versions[function]); ran.Broken() {
+			warnings = append(warnings, fmt.Sprintf("Version %d of %s has failed %s of %s in the last day.", ran.Version, function, number(ran.Errors), plural(ran.Calls, "call")))
+		}
+	}
+	return strings.Join(warnings, " ")
 }
 
 // routing says in words where an alias sends its calls.
 func routing(a wire.Alias) string {
-	if a.Other == 0 {
-		return fmt.Sprintf("version %d is live", a.Version)
+	text := fmt.Sprintf("version %d is live", a.Version)
+	if a.Name != "live" {
+		text = fmt.Sprintf("the alias %s has version %d", a.Name, a.Version)
 	}
-	return fmt.Sprintf("version %d is live, and version %d gets %s of the calls", a.Version, a.Other, share(a.OtherWeight))
+	if a.Other != 0 {
+		text += fmt.Sprintf(", and version %d gets %s of the calls", a.Other, share(a.OtherWeight))
+	}
+	return text
 }
 
 func share(weight float64) string { return fmt.Sprintf("%.3g%%", 100*weight) }
 
-// aliasMove is a change of a function's alias live.
+// aliasMove is a change of a function's alias, which is live unless the action names another.
 type aliasMove struct {
 	*request
 	app, name, function string
-	live                wire.Alias
+	alias               wire.Alias
 }
 
 // openAlias fails unless the alias is as the page showed it.
@@ -43,24 +86,30 @@ func (r *request) openAlias() (*aliasMove, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &aliasMove{request: r, app: f.App, name: f.Name, function: f.App + "/" + f.Name, live: liveAlias(*f)}
-	if m.live.Version != r.params.number("from") || m.live.Revision != r.params.number("revision") {
-		return nil, stale("%s now", routing(m.live))
+	m := &aliasMove{request: r, app: f.App, name: f.Name, function: f.App + "/" + f.Name, alias: aliasOf(*f, cmp.Or(r.params.Get("alias"), "live"))}
+	if m.alias.Name == "" {
+		return nil, stale("%s no longer has that alias", m.function)
+	}
+	if m.alias.Revision != r.params.number("revision") {
+		return nil, stale("%s now", routing(m.alias))
 	}
 	return m, nil
 }
 
 // dialog completes a dialog that moves the alias.
 func (m *aliasMove) dialog(d dialog, change wire.AliasChange) *dialog {
-	change.Description = m.live.Description
+	change.Description = m.alias.Description
 	d.Back = to(link("functions", m.app, m.name), "tab", "versions")
-	d.Command = covey("alias set", m.function, "live", change.Version)
+	d.Command = covey("alias set", m.function, m.alias.Name, change.Version)
+	done := fmt.Sprintf("Sent all calls of %s to version %d.", m.function, change.Version)
 	if change.Other != 0 {
 		d.Command = d.Command.flags("split", fmt.Sprint(change.Other, "=", change.OtherWeight))
+		done = fmt.Sprintf("Sent %s of the calls of %s to version %d.", share(change.OtherWeight), m.function, change.Other)
 	}
+	d.Warning = m.brokenWarning(m.app, map[string]uint64{m.name: cmp.Or(change.Other, change.Version)})
 	d.run = func(ctx context.Context) (string, error) {
-		now, err := value(m.api.PutAlias(ctx, m.app, m.name, "live", change, m.live.Revision))
-		return "Now " + routing(now) + ".", err
+		_, err := m.api.PutAlias(ctx, m.app, m.name, m.alias.Name, change, m.alias.Revision)
+		return done, err
 	}
 	return &d
 }
@@ -70,17 +119,23 @@ func planRollback(r *request) (*dialog, error) {
 	if err != nil {
 		return nil, err
 	}
-	target := m.live.Previous
+	target := cmp.Or(r.params.number("to"), m.alias.Previous)
 	if target == 0 {
 		return nil, stale("%s has no version to return to", m.function)
 	}
+	subject, alias := m.function, ""
+	if m.alias.Name != "live" {
+		alias = m.alias.Name
+		subject = fmt.Sprintf("the alias %s of %s", alias, m.function)
+	}
 	return &dialog{
-		Verb: "Roll back", Question: fmt.Sprintf("Roll %s back to version %d?", m.function, target), Seen: fmt.Sprint(target),
-		Effect:  fmt.Sprintf("Now %s. Afterwards version %d gets all calls. No version is deleted.", routing(m.live), target),
-		Command: covey("rollback", m.function).flags("to", target), Back: link("functions", m.app, m.name),
+		Verb: "Roll back", Question: fmt.Sprintf("Roll %s back to version %d?", subject, target), Seen: fmt.Sprint(target),
+		Effect:  fmt.Sprintf("Now %s. Afterwards version %d gets all calls of %s. No version is deleted.", routing(m.alias), target, subject),
+		Warning: r.brokenWarning(m.app, map[string]uint64{m.name: target}),
+		Command: covey("rollback", m.function).flags("alias", alias, "to", target), Back: link("functions", m.app, m.name),
 		run: func(ctx context.Context) (string, error) {
-			now, err := value(r.api.Rollback(ctx, m.app, m.name, wire.RollbackRequest{Version: target}))
-			return "Now " + routing(now) + ".", err
+			_, err := r.api.Rollback(ctx, m.app, m.name, wire.RollbackRequest{Alias: alias, Version: target})
+			return fmt.Sprintf("Rolled %s back to version %d.", subject, target), err
 		},
 	}, nil
 }
@@ -94,22 +149,22 @@ func planShift(r *request) (*dialog, error) {
 	if target == 0 || percent == 0 || percent > 100 {
 		return nil, fmt.Errorf("%w: name a version, and a share from 1 to 100 percent", client.ErrInvalid)
 	}
-	if percent == 100 || target == m.live.Version {
+	if percent == 100 || target == m.alias.Version {
 		return m.dialog(dialog{
 			Verb: "Switch", Question: fmt.Sprintf("Send all calls of %s to version %d?", m.function, target),
-			Effect: fmt.Sprintf("Now %s. Calls that are running finish on their version.", routing(m.live)),
+			Effect: fmt.Sprintf("Now %s. Calls that are running finish on their version.", routing(m.alias)),
 		}, wire.AliasChange{Version: target}), nil
 	}
 	return m.dialog(dialog{
 		Verb: "Shift traffic", Question: fmt.Sprintf("Send %d%% of the calls of %s to version %d?", percent, m.function, target),
-		Effect: fmt.Sprintf("Now %s. Afterwards the rest go to version %d.", routing(m.live), m.live.Version),
-	}, wire.AliasChange{Version: m.live.Version, Other: target, OtherWeight: float64(percent) / 100}), nil
+		Effect: fmt.Sprintf("Now %s. Afterwards the rest go to version %d.", routing(m.alias), m.alias.Version),
+	}, wire.AliasChange{Version: m.alias.Version, Other: target, OtherWeight: float64(percent) / 100}), nil
 }
 
 // openCanary is openAlias for an alias with two versions.
 func (r *request) openCanary() (*aliasMove, error) {
 	m, err := r.openAlias()
-	if err == nil && m.live.Other == 0 {
+	if err == nil && m.alias.Other == 0 {
 		return nil, stale("%s has no canary", m.function)
 	}
 	return m, err
@@ -121,9 +176,9 @@ func planPromote(r *request) (*dialog, error) {
 		return nil, err
 	}
 	return m.dialog(dialog{
-		Verb: "Promote", Question: fmt.Sprintf("Promote version %d of %s?", m.live.Other, m.function),
-		Effect: fmt.Sprintf("It gets all calls instead of %s. Version %d stays, and can go live again.", share(m.live.OtherWeight), m.live.Version),
-	}, wire.AliasChange{Version: m.live.Other}), nil
+		Verb: "Promote", Question: fmt.Sprintf("Promote version %d of %s?", m.alias.Other, m.function),
+		Effect: fmt.Sprintf("It gets all calls instead of %s. Version %d stays, and can go live again.", share(m.alias.OtherWeight), m.alias.Version),
+	}, wire.AliasChange{Version: m.alias.Other}), nil
 }
 
 func planUndo(r *request) (*dialog, error) {
@@ -132,9 +187,9 @@ func planUndo(r *request) (*dialog, error) {
 		return nil, err
 	}
 	return m.dialog(dialog{
-		Verb: "Undo", Question: fmt.Sprintf("Stop sending calls of %s to version %d?", m.function, m.live.Other),
-		Effect: fmt.Sprintf("Version %d gets all calls again. Version %d is not deleted.", m.live.Version, m.live.Other),
-	}, wire.AliasChange{Version: m.live.Version}), nil
+		Verb: "Undo", Question: fmt.Sprintf("Stop sending calls of %s to version %d?", m.function, m.alias.Other),
+		Effect: fmt.Sprintf("Version %d gets all calls again. Version %d is not deleted.", m.alias.Version, m.alias.Other),
+	}, wire.AliasChange{Version: m.alias.Version}), nil
 }
 
 func planRestore(r *request) (*dialog, error) {
@@ -153,15 +208,34 @@ func planRestore(r *request) (*dialog, error) {
 	if err != nil {
 		return nil, err
 	}
+	changed, err := r.changedVersions(app, all[0].Number, target)
+	if err != nil {
+		return nil, err
+	}
 	return &dialog{
-		Verb: "Roll back", Question: fmt.Sprintf("Return %s from release %d to release %d?", app, all[0].Number, target), Plan: plan, Seen: plan.Base,
+		Warning: r.brokenWarning(app, changed),
+		Verb:    "Roll back", Question: fmt.Sprintf("Return %s from release %d to release %d?", app, all[0].Number, target), Plan: plan, Seen: plan.Base,
 		Effect:  "Its versions, routes and other triggers return at once. Newer triggers are paused, and no data is deleted.",
 		Command: covey("rollback").flags("app", app, "to", target), Back: to(link("releases"), "app", app),
 		run: func(ctx context.Context) (string, error) {
 			_, err := r.api.RollbackApp(ctx, app, wire.AppRollback{To: target, Base: plan.Base})
-			return fmt.Sprintf("App %s has returned to release %d.", app, target), err
+			return fmt.Sprintf("Returned app %s to release %d.", app, target), err
 		},
 	}, nil
+}
+
+// changedVersions returns the versions that one release has and another lacks, by function.
+func (r *request) changedVersions(app string, from, to uint64) (map[string]uint64, error) {
+	present, err := r.api.Release(r.Context(), app, fmt.Sprint(from))
+	if err != nil {
+		return nil, err
+	}
+	target, err := r.api.Release(r.Context(), app, fmt.Sprint(to))
+	if err != nil {
+		return nil, err
+	}
+	maps.DeleteFunc(target.Versions, func(function string, n uint64) bool { return present.Versions[function] == n })
+	return target.Versions, nil
 }
 
 func planPause(pause bool) func(*request) (*dialog, error) {
@@ -180,16 +254,16 @@ func planPause(pause bool) func(*request) (*dialog, error) {
 		}
 		function, _, _ := strings.Cut(t.Function, ":")
 		d := &dialog{Verb: "Resume", Effect: fmt.Sprintf("It starts calling %s again.", function), Back: to(link("functions", t.App, function), "tab", "triggers")}
-		change, done := r.api.ResumeTrigger, "active"
+		change, done := r.api.ResumeTrigger, "Resumed"
 		if pause {
 			d.Verb, d.Effect = "Pause", fmt.Sprintf("It stops calling %s until you resume it.", function)
-			change, done = r.api.PauseTrigger, "paused"
+			change, done = r.api.PauseTrigger, "Paused"
 		}
 		d.Question = fmt.Sprintf("%s the trigger %s?", d.Verb, name)
 		d.Command = covey("trigger "+strings.ToLower(d.Verb), name)
 		d.run = func(ctx context.Context) (string, error) {
 			_, err := change(ctx, t.App, t.Name)
-			return fmt.Sprintf("The trigger %s is %s.", name, done), err
+			return fmt.Sprintf("%s the trigger %s.", done, name), err
 		}
 		return d, nil
 	}
@@ -227,24 +301,18 @@ func planRepairAll(r *request) (*dialog, error) {
 	if err != nil {
 		return nil, err
 	}
-	q := wire.ExecutionQuery{Function: f.Name, Status: r.params.Get("status"), Limit: 1}
-	some, err := r.api.Executions(r.Context(), f.App, q)
+	q := wire.ExecutionQuery{Function: f.Name, Status: r.params.Get("status"), Group: r.params.Get("group")}
+	if q.Status == "" {
+		return nil, notFound("the address names no status")
+	}
+	shows := covey("execution resume", f.App+"/"+f.Name).flags("version", "live")
+	b, err := r.changeExecutions(q, r.now, shows, func(ctx context.Context, name string) error { return r.repair(ctx, f, name) })
 	if err != nil {
 		return nil, err
 	}
-	status := strings.ReplaceAll(q.Status, "_", " ")
-	if len(some.Items) == 0 || q.Status == "" {
-		return nil, stale("no execution is %s any more", status)
-	}
-	return &dialog{
-		Verb: "Resume all", Question: fmt.Sprintf("Resume all %s executions of %s/%s on version %d?", status, f.App, f.Name, f.Live), Effect: repairEffect,
-		Command: covey("execution resume", f.App+"/"+f.Name).flags("status", q.Status, "version", "live"), Back: link("executions", f.App, f.Name),
-		Seen: fmt.Sprint(f.Live, " ", some.Items[0].Name), // the newest shows whether others have joined them
-		run: func(ctx context.Context) (string, error) {
-			n, err := r.api.EachExecution(ctx, f.App, q, func(x wire.Execution) error { return r.repair(ctx, f, x.Name) })
-			return "Resumed " + plural(n, "execution") + ".", err
-		},
-	}, nil
+	b.key += fmt.Sprint(" on ", f.Live) // after a deploy, the answer names nothing
+	d := &dialog{Verb: "Resume all", Effect: repairEffect, Back: to(link("executions", f.App, f.Name), "group", q.Group)}
+	return r.inBatches(d, "Resume", "Resumed", describe(wire.Selector{Group: q.Group})+fmt.Sprint(" on version ", f.Live), b)
 }
 
 func planDrain(drain bool) func(*request) (*dialog, error) {
@@ -268,9 +336,9 @@ func planDrain(drain bool) func(*request) (*dialog, error) {
 			name = node.ID
 		}
 		d := &dialog{Verb: "Stop draining", Effect: "It takes calls again.", Command: covey("node resume", name), Back: link("nodes")}
-		done := node.Name + " takes calls again."
+		done := "Stopped draining " + node.Name + "."
 		if drain {
-			d.Verb, d.Command, done = "Drain", covey("node drain", name), node.Name+" is draining."
+			d.Verb, d.Command, done = "Drain", covey("node drain", name), "Began to drain "+node.Name+"."
 			d.Effect = "It finishes its calls and takes no new ones. The other nodes take over its functions."
 			if !slices.ContainsFunc(all, func(n wire.NodeStatus) bool { return n.ID != node.ID && n.Alive && !n.Draining }) {
 				d.Effect, d.Seen = "It finishes its calls and takes no new ones.", "last"

@@ -15,7 +15,8 @@ func executions(r *request) (*page, error) {
 		Page  part[wire.Executions]
 		Pager pager
 	}{App: r.PathValue("app"), Query: wire.ExecutionQuery{
-		Function: r.PathValue("name"), Status: r.params.Get("status"), Prefix: strings.TrimSpace(r.params.Get("prefix")), Marker: r.params.Get("after"), Limit: rowsPerPage,
+		Function: r.PathValue("name"), Status: r.params.Get("status"), Group: r.params.Get("group"),
+		Prefix: strings.TrimSpace(r.params.Get("prefix")), Marker: r.params.Get("after"), Limit: rowsPerPage,
 	}}
 	load(r, &d.Page, func(ctx context.Context) (wire.Executions, error) {
 		found, err := value(r.api.Executions(ctx, d.App, d.Query))
@@ -27,8 +28,8 @@ func executions(r *request) (*page, error) {
 	r.loading.Wait()
 	d.Pager = r.params.pagesUpTo(d.Page.V.Next)
 	name := d.App + "/" + d.Query.Function
-	shows := covey("execution list", name).flags("status", d.Query.Status, "prefix", d.Query.Prefix, "marker", d.Query.Marker, "limit", rowsPerPage)
-	return &page{template: "executions", Section: "Functions", Title: "Executions of " + name, Command: shows, Data: &d}, d.Page.Err
+	shows := covey("execution list", name).flags("status", d.Query.Status, "group", d.Query.Group, "prefix", d.Query.Prefix, "marker", d.Query.Marker, "limit", rowsPerPage)
+	return &page{template: "executions", Section: "Functions", Title: "Executions of " + name + describe(wire.Selector{Group: d.Query.Group}), Command: shows, Data: &d}, d.Page.Err
 }
 
 func execution(r *request) (*page, error) {

@@ -17,6 +17,7 @@ import (
 func formats(s Scopes) template.FuncMap {
 	return template.FuncMap{
 		"number": number, "duration": duration, "bytes": size, "percent": percent, "plural": plural, "link": link, "to": to, "action": s.actionLink,
+		"remedy": s.remedyButtons, "retriable": retriable, "next": func(n int) int { return n + 1 },
 		"join": strings.Join, "trimPrefix": strings.TrimPrefix, "reason": reason, "sentence": sentence, "tone": statusTone,
 		"firstLine": firstLine, "clip": clip, "excerpt": excerpt, "name": visible, "stamp": stamp, "share": share, "live": liveAlias, "isPage": isPage,
 		"cause":  func(text string) string { return strings.TrimPrefix(text, "function: ") },
@@ -77,6 +78,14 @@ func plural(n any, noun string) string {
 		noun += "s"
 	}
 	return number(n) + " " + noun
+}
+
+// enumerate joins words as in "a, b and c".
+func enumerate(words []string) string {
+	if last := len(words) - 1; last > 0 {
+		return strings.Join(words[:last], ", ") + " and " + words[last]
+	}
+	return strings.Join(words, "")
 }
 
 // duration formats a time.Duration or a wire.Duration.

@@ -47,6 +47,7 @@ func functions(r *request) (*page, error) {
 	if d.Search = r.params.Get("search"); d.Search != "" {
 		r.addAddresses(d.Functions, d.Triggers.V)
 		d.Functions = slices.DeleteFunc(d.Functions, func(f *functionRow) bool { return !f.matches(d.Search) })
+		p.Title += fmt.Sprintf("; the search finds %d", len(d.Functions))
 	}
 	d.Functions, d.Pager = pageOf(r.params, d.Functions)
 	r.addAddresses(d.Functions, d.Triggers.V)
@@ -96,9 +97,11 @@ type functionData struct {
 	// Queues are those that feed the function, and Failed its latest failed executions.
 	Queues part[[]queueRow]
 	Failed part[wire.Executions]
-	// Canary has the two versions of a split, or is empty.
-	Canary []versionRow
-	Pager  pager
+	// Canary has the two versions of a split, or is empty. Their traffic is that of Split, which begins at SplitSince.
+	Canary     []versionRow
+	Split      part[wire.History]
+	SplitSince time.Time
+	Pager      pager
 }
 
 // Tabs returns all of them. The first is the default.
@@ -170,25 +173,27 @@ func function(r *request) (*page, error) {
 		all, err := r.queues(ctx, []string{app})
 		return slices.DeleteFunc(all, func(q queueRow) bool { return q.Function != f.Name }), err
 	})
+	live := liveAlias(*f)
+	if live.Other != 0 {
+		d.SplitSince = slices.MaxFunc([]time.Time{live.Updated, r.now.Add(-24 * time.Hour)}, time.Time.Compare).Truncate(time.Minute)
+		load(r, &d.Split, func(ctx context.Context) (wire.History, error) {
+			return value(r.api.History(ctx, wire.HistoryQuery{App: app, Function: name, Since: d.SplitSince}))
+		})
+	}
 	shows := d.loadTab(r, f)
 	r.loading.Wait()
 
 	rows := d.Traffic.rank([]wire.Function{*f})
 	r.addAddresses(rows, d.Triggers.V)
 	d.Function = rows[0]
-	live := liveAlias(*f)
 	slices.SortFunc(d.All.V, func(a, b wire.Version) int { return cmp.Compare(b.Number, a.Number) })
 	for _, v := range d.All.V {
-		row := versionRow{Version: v}
-		for _, t := range d.Traffic.Versions.V.Rows {
-			if t.Version == v.Number {
-				row.Traffic = t
-			}
-		}
+		row := versionRow{Version: v, Traffic: rowOf(d.Traffic.Versions.V, v.Number)}
 		row.Share = 100 * map[uint64]float64{live.Other: live.OtherWeight, live.Version: 1 - live.OtherWeight}[v.Number]
 		d.Traffic.mark(v.Created, fmt.Sprint("version ", v.Number))
 		d.Versions = append(d.Versions, row)
 		if live.Other != 0 && (v.Number == live.Other || v.Number == live.Version) {
+			row.Traffic = rowOf(d.Split.V, v.Number)
 			d.Canary = append(d.Canary, row)
 		}
 	}
@@ -200,6 +205,22 @@ func function(r *request) (*page, error) {
 	p := &page{template: "function", Section: "Functions", Command: shows, Data: &d}
 	p.Title, p.Tone = d.headline(live)
 	return p, nil
+}
+
+// rowOf returns a version's row in the history of its function.
+func rowOf(h wire.History, version uint64) (row wire.HistoryRow) {
+	if at := slices.IndexFunc(h.Rows, func(r wire.HistoryRow) bool { return r.Version == version }); at >= 0 {
+		row = h.Rows[at]
+	}
+	return row
+}
+
+// SpecOf returns the settings of a version, or nil if they are missing.
+func (d *functionData) SpecOf(version uint64) *wire.FunctionSpec {
+	if at := slices.IndexFunc(d.All.V, func(v wire.Version) bool { return v.Number == version }); at >= 0 {
+		return &d.All.V[at].Spec
+	}
+	return nil
 }
 
 // headline says the most urgent thing about the function.

@@ -14,18 +14,76 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// groupRow is the progress of a group. That of a map counts its inputs instead of its calls.
+// groupRow is the progress of a group. Its counts include its executions. That of a map counts its inputs instead of its calls.
 type groupRow struct {
-	wire.Group
+	wire.SurveyedGroup
 	App string
 	// Done of All have ended, and Failures of those have failed. All is 0 while a map does not know it.
 	Done, All, Failures uint64
+	// Retriable is how many of the failed ones have a dead letter, or are executions.
+	Retriable uint64
+	// Uncounted means that the group has more executions than the counts include.
+	Uncounted bool
 	// Rate is how many end in a second, or negative until the console has seen the group twice.
 	Rate float64
 	// Drawn is when it was counted.
 	Drawn time.Time
 	// State is "running", "finished", "stopped", or "silent" for a map that no longer reports.
 	State string
+}
+
+func newGroupRow(app string, g wire.SurveyedGroup, now time.Time) groupRow {
+	row := groupRow{SurveyedGroup: g, App: app, Drawn: now, State: wire.MapRunning}
+	var open, invoking uint64
+	for _, q := range g.Queues {
+		row.Retriable += q.DeadLetters
+		if strings.HasPrefix(q.Queue, "run/") {
+			invoking += q.Unfinished
+		}
+	}
+	for _, x := range g.Executions {
+		open += x.Open
+		row.Done += x.Succeeded + x.Failed + x.Stopped
+		row.Failed += x.Failed
+		row.Retriable += x.Failed
+		row.Uncounted = row.Uncounted || x.More
+	}
+	row.Waiting += open - min(invoking, open) // the others count through their messages
+	row.Done += g.Total - g.Waiting - g.Running
+	row.All = row.Done + row.Waiting + row.Running
+	row.Failures = row.Failed
+	if m := g.Map; m != nil {
+		row.Done, row.All, row.Failures, row.State = uint64(m.Succeeded+m.Failed), uint64(m.Total), uint64(m.Failed), m.Status
+		if m.Status == wire.MapRunning && !m.Alive(now) {
+			row.State = "silent"
+		}
+	} else if row.Done == row.All && !row.Uncounted {
+		row.State = wire.MapFinished
+	}
+	return row
+}
+
+// exists reports whether Covey knows anything of the group.
+func (g groupRow) exists() bool { return g.All > 0 || g.Map != nil }
+
+// Mapping reports whether the group is that of a running map. Only its command can stop that.
+func (g groupRow) Mapping() bool { return g.Map != nil && g.State == wire.MapRunning }
+
+// Mixed reports whether the group has messages or executions, which the lists of calls lack.
+func (g groupRow) Mixed() bool {
+	return len(g.Executions) > 0 || slices.ContainsFunc(g.Queues, func(q wire.GroupQueue) bool { return q.Holds != wire.HoldsCalls })
+}
+
+// Cancellable reports whether anything is left but messages that are being delivered.
+func (g groupRow) Cancellable() bool {
+	stoppable := func(q wire.GroupQueue) bool { return q.Unfinished > 0 && q.Holds != wire.HoldsMessages }
+	return g.Waiting > 0 || g.Uncounted || slices.ContainsFunc(g.Queues, stoppable)
+}
+
+// QueueLink leads to the group's part of a queue.
+func (g groupRow) QueueLink(q wire.GroupQueue) string {
+	kind, name, _ := strings.Cut(q.Queue, "/")
+	return to(link("queues", g.App, kind, name), "group", g.Group.Group)
 }
 
 // Left estimates the time until the group is done, or returns 0.
@@ -40,6 +98,9 @@ func (g groupRow) Left() time.Duration {
 func (g groupRow) Width() string { return percent(int64(min(g.Done, g.All)), int64(g.All)) }
 
 func (g groupRow) headline() string {
+	if g.Map == nil {
+		return fmt.Sprintf("The group “%s” has %s waiting, %s running and %s failed.", visible(g.Group.Group), number(g.Waiting), number(g.Running), number(g.Failed))
+	}
 	all := ""
 	if g.All > 0 {
 		all = " of " + number(g.All)
@@ -92,32 +153,24 @@ func (g groupRow) failedInputs(p params) *failedInputs {
 func (r *request) groups(ctx context.Context, app string, q wire.GroupQuery) (rows []groupRow, _ pager, _ error) {
 	found, err := value(r.api.SurveyGroups(ctx, app, q))
 	for _, g := range found.Items {
-		row := groupRow{Group: g, App: app, Drawn: r.now, Done: g.Total - g.Waiting - g.Running, All: g.Total, Failures: g.Failed, State: wire.MapRunning}
-		if m := g.Map; m != nil {
-			row.Done, row.All, row.Failures, row.State = uint64(m.Succeeded+m.Failed), uint64(m.Total), uint64(m.Failed), m.Status
-			if m.Status == wire.MapRunning && !m.Alive(r.now) {
-				row.State = "silent"
-			}
-		} else if g.Done() {
-			row.State = wire.MapFinished
-		}
+		row := newGroupRow(app, g, r.drawn())
 		if row.State == wire.MapRunning {
-			row.Rate = r.console.rates.observe([2]string{app, g.Group}, row.Done, r.now)
+			row.Rate = r.console.rates.observe([2]string{app, g.Group.Group}, row.Done, r.now)
 		}
 		rows = append(rows, row)
 	}
 	return rows, r.params.pagesAround(found.Previous, found.Next), err
 }
 
-// runningMaps returns the first few of an app.
+// runningMaps returns those among the 100 maps of an app that have reported last.
 func (r *request) runningMaps(ctx context.Context, app string) ([]groupRow, error) {
-	rows, _, err := r.groups(ctx, app, wire.GroupQuery{Maps: true, Limit: overviewRows})
+	rows, _, err := r.groups(ctx, app, wire.GroupQuery{Maps: true})
 	rows = slices.DeleteFunc(rows, func(g groupRow) bool { return g.State != wire.MapRunning })
 	slices.SortFunc(rows, func(a, b groupRow) int { return cmp.Compare(a.Group.Group, b.Group.Group) }) // they report in turns
 	return rows, err
 }
 
-// mapsIn returns the running maps of the first few apps that have calls in the given queues.
+// mapsIn returns the running maps of the apps that have calls in the given queues.
 func (r *request) mapsIn(ctx context.Context, queues []queueRow) (all []groupRow) {
 	var apps []string
 	for _, q := range queues {
@@ -125,7 +178,7 @@ func (r *request) mapsIn(ctx context.Context, queues []queueRow) (all []groupRow
 			apps = append(apps, q.App)
 		}
 	}
-	for _, app := range first(apps, overviewRows) {
+	for _, app := range apps {
 		rows, _ := r.runningMaps(ctx, app) // the queues still show their calls
 		all = append(all, rows...)
 	}
@@ -150,6 +203,9 @@ func groups(r *request) (*page, error) {
 	})
 	r.loading.Wait()
 	p := &page{template: "groups", Section: "Calls", Title: "Groups and maps of " + app, Data: &d}
+	if q.Prefix != "" {
+		p.Title += fmt.Sprintf(" that begin with “%s”", visible(q.Prefix))
+	}
 	if len(d.Rows.V) > 0 {
 		names := ""
 		for _, g := range d.Rows.V {

@@ -10,8 +10,8 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// overviewRows limits each list of the overview.
-const overviewRows = 8
+// overviewRows limits each list of the overview, and overviewProblems that of the problems.
+const overviewRows, overviewProblems = 8, 12
 
 func overview(r *request) (*page, error) {
 	var d struct {
@@ -24,8 +24,10 @@ func overview(r *request) (*page, error) {
 		Changes   part[wire.AuditRecords]
 		Functions []*functionRow
 		Maps      []groupRow
-		// Failing is the function that the page offers to roll back, or nil.
+		// Failing is the function that the headline is about, or nil.
 		Failing *functionRow
+		// More counts what each list leaves out.
+		More struct{ Problems, Functions, Queues, Schedules int }
 	}
 	d.Traffic.load(r, "", "")
 	load(r, &d.Status, func(ctx context.Context) (wire.Status, error) { return value(r.api.Status(ctx)) })
@@ -67,14 +69,19 @@ func overview(r *request) (*page, error) {
 	}
 	d.Schedules.V = slices.DeleteFunc(d.Schedules.V, func(t wire.Trigger) bool { return t.Next.IsZero() })
 	slices.SortFunc(d.Schedules.V, func(a, b wire.Trigger) int { return a.Next.Compare(b.Next) })
-	d.Functions = first(d.Functions, overviewRows)
-	d.Queues.V = first(d.Queues.V, overviewRows)
-	d.Schedules.V = first(d.Schedules.V, overviewRows)
+	d.Functions, d.More.Functions = cut(d.Functions, overviewRows)
+	d.Queues.V, d.More.Queues = cut(d.Queues.V, overviewRows)
+	d.Schedules.V, d.More.Schedules = cut(d.Schedules.V, overviewRows)
+	problems := d.Status.V.Problems
+	d.Status.V.Problems, d.More.Problems = cut(problems, overviewProblems)
 
 	p := &page{template: "overview", Section: "Overview", Command: "covey status", Title: "All is well.", Data: &d}
-	switch problems := d.Status.V.Problems; {
+	switch {
 	case len(problems) > 0 && problems[0].Severity == wire.Critical:
 		p.Title = sentence(problems[0].Text)
+		if critical := slices.DeleteFunc(slices.Clone(problems), func(a wire.Alert) bool { return a.Severity != wire.Critical }); len(critical) > 1 {
+			p.Title += fmt.Sprintf(" That is one of %d critical problems.", len(critical))
+		}
 		p.Tone = "bad"
 	case d.Failing != nil:
 		p.Title = fmt.Sprintf("%s is failing.", d.Failing)
@@ -105,6 +112,9 @@ func headlines(f *functionRow, problems []wire.Alert) bool {
 }
 
 func first[T any](all []T, n int) []T { return all[:min(len(all), n)] }
+
+// cut is first, and also counts the rest.
+func cut[T any](all []T, n int) (_ []T, rest int) { return first(all, n), max(len(all)-n, 0) }
 
 // sentence adds a full stop. It capitalizes only common words, because names are case-sensitive.
 func sentence(text string) string {

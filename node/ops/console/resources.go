@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -29,6 +30,8 @@ func secretNames(r *request) (*page, error) {
 		Secrets []wire.Secret
 		// Omitted counts the apps beyond secretApps.
 		Omitted int
+		// By names who has changed a secret last, by APP/secret/NAME, as far as the audit log reaches.
+		By map[string]string
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), partTimeout)
 	defer cancel()
@@ -43,6 +46,11 @@ func secretNames(r *request) (*page, error) {
 			return nil, err
 		}
 		d.Secrets = append(d.Secrets, own...)
+	}
+	changes, _ := value(r.api.Audit(ctx, wire.AuditQuery{Object: "secret", Outcome: "ok", Limit: wire.MaxAuditPage})) // the list is useful without them
+	d.By = map[string]string{}
+	for _, c := range slices.SortedFunc(slices.Values(changes.Items), func(a, b wire.AuditRecord) int { return cmp.Compare(a.Seq, b.Seq) }) {
+		d.By[c.App+"/"+c.Object] = cmp.Or(c.ActorDescription, c.Actor)
 	}
 	return &page{template: "secrets", Section: "Secrets", Title: plural(len(d.Secrets), "secret") + ".", Command: covey("secret list").inEach(first(apps, secretApps)), Data: d}, nil
 }

@@ -1,11 +1,13 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
 	"strconv"
 	"strings"
+	"unicode"
 
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
@@ -63,17 +65,19 @@ func (d *tableData) search(ctx context.Context, r *request) (wire.Items, error) 
 		return value(r.api.ItemPage(ctx, d.App, d.Name, d.Prefix, r.params.Get("after"), rowsPerPage))
 	}
 	prefix, sortPrefix, names := r.params.Get("prefix"), r.params.Get("sort"), d.KeyNames()
-	if len(names) > 0 && prefix != "" && r.params.Get("scan") == "" {
-		key := map[string]string{names[0]: prefix}
-		if len(names) > 1 && sortPrefix != "" {
-			key[names[1]] = sortPrefix
+	key := map[string]string{}
+	for i, text := range first([]string{prefix, sortPrefix}, len(names)) {
+		if text != "" {
+			key[names[i]] = text
 		}
+	}
+	if len(key) > 0 && r.params.Get("scan") == "" {
 		text, err := json.Marshal(key, json.Deterministic(true))
 		if err != nil {
 			return wire.Items{}, fmt.Errorf("%w: %w", client.ErrInvalid, err)
 		}
-		d.Prefix, d.Exact = string(text), true
-		if found, err := read(); len(found.Items) > 0 || len(key) > 1 || r.params.Get("after") != "" {
+		d.Prefix, d.Exact = string(text), prefix != ""
+		if found, err := read(); len(found.Items) > 0 || sortPrefix != "" || r.params.Get("after") != "" {
 			return found, err
 		}
 		r.params["scan"] = []string{"true"} // for the links to further pages
@@ -155,10 +159,16 @@ func item(r *request) (*page, error) {
 	}, nil
 }
 
+// fileName makes one of an item's key, which may be a URL or JSON.
+func fileName(key string) string {
+	words := strings.FieldsFunc(key, func(c rune) bool { return !unicode.IsLetter(c) && !unicode.IsDigit(c) && c != '.' && c != '_' })
+	return cmp.Or(strings.Trim(fmt.Sprintf("%.100s", strings.Join(words, "-")), "."), "item")
+}
+
 func downloadItem(r *request) (*page, error) {
 	data, _, err := r.readItem()
 	return &page{send: func(w http.ResponseWriter) error {
-		_, _ = r.attach(w, "item", strconv.Itoa(len(data))).Write(data) // the browser may have left
+		_, _ = r.attach(w, fileName(r.params.Get("key")), strconv.Itoa(len(data))).Write(data) // the browser may have left
 		return nil
 	}}, err
 }

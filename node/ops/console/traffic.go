@@ -70,11 +70,25 @@ func (t *traffic) Total() (sum wire.HistoryRow) {
 }
 
 // Failures returns the most frequent errors, and Slow the slow calls.
-func (t *traffic) Failures() []wire.CallGroup { return t.groups(true) }
-func (t *traffic) Slow() []wire.CallGroup     { return t.groups(false) }
+func (t *traffic) Failures() callGroups { return t.groups(true, "--failed") }
+func (t *traffic) Slow() callGroups     { return t.groups(false, "--slow") }
 
-func (t *traffic) groups(failed bool) []wire.CallGroup {
-	return slices.DeleteFunc(slices.Clone(t.Versions.V.Groups), func(g wire.CallGroup) bool { return g.Failed != failed })
+// callGroups has the first few of All groups. Rest is the command that lists all.
+type callGroups struct {
+	First []wire.CallGroup
+	All   int
+	Rest  command
+}
+
+func (t *traffic) groups(failed bool, flag string) callGroups {
+	all := slices.DeleteFunc(slices.Clone(t.Versions.V.Groups), func(g wire.CallGroup) bool { return g.Failed != failed })
+	var apps []string
+	for _, g := range all {
+		apps = append(apps, g.App)
+	}
+	slices.Sort(apps)
+	rest := covey("invocation list "+flag).flags("function", t.query.Function, "since", t.Range).inEach(slices.Compact(apps))
+	return callGroups{first(all, overviewRows), len(all), rest}
 }
 
 // chart is drawn by console.js.
@@ -152,11 +166,14 @@ func (t *traffic) Charts() []chart {
 	}
 }
 
-// functionRow is a function with the traffic of all its versions, and the latency of the busiest.
+// functionRow is a function with the traffic of all its versions.
 type functionRow struct {
 	wire.Function
 	Calls, Errors, Cold uint64
-	Busiest             wire.HistoryRow
+	// OfLive is the traffic of the live version alone.
+	OfLive wire.HistoryRow
+	// Problems are those of its calls, the most urgent first.
+	Problems []wire.Alert
 	// Addresses is set only on the pages that show it.
 	Addresses []address
 	// Failure is the most frequent recent error of the failing version, or else of the live one. It may be nil.
@@ -175,9 +192,14 @@ func (t *traffic) rank(functions []wire.Function) []*functionRow {
 		all[i] = &rows[i]
 		byName[[2]string{f.App, f.Name}] = all[i]
 	}
-	for _, p := range slices.Backward(t.Problems.V) { // the most urgent one wins
+	for _, p := range t.Problems.V {
 		app, name, _ := strings.Cut(p.Function, "/")
-		if f := byName[[2]string{app, name}]; f != nil && p.Severity == wire.Critical && p.Version != "" {
+		f := byName[[2]string{app, name}]
+		if f == nil {
+			continue
+		}
+		f.Problems = append(f.Problems, p)
+		if f.Failing == 0 && p.Severity == wire.Critical && p.Version != "" {
 			f.Failing, _ = strconv.ParseUint(strings.TrimPrefix(p.Version, p.Function+":"), 10, 64) // a node has formatted it
 		}
 	}
@@ -195,15 +217,23 @@ func (t *traffic) rank(functions []wire.Function) []*functionRow {
 			f.Calls = f.Calls + r.Calls
 			f.Errors = f.Errors + r.Errors
 			f.Cold = f.Cold + r.Cold
-			if r.Calls >= f.Busiest.Calls {
-				f.Busiest = r
+			if r.Version == f.Live {
+				f.OfLive = r
 			}
 		}
 	}
 	slices.SortStableFunc(all, func(a, b *functionRow) int {
-		return cmp.Or(cmp.Compare(b.Errors, a.Errors), cmp.Compare(b.Calls, a.Calls))
+		return cmp.Or(cmp.Compare(b.urgency(), a.urgency()), cmp.Compare(b.Errors, a.Errors), cmp.Compare(b.Calls, a.Calls))
 	})
 	return all
+}
+
+// urgency ranks a function that fails now above one that has recovered, however many errors that had.
+func (f *functionRow) urgency() int {
+	if f.Failing != 0 {
+		return 2
+	}
+	return min(len(f.Problems), 1)
 }
 
 // String returns "APP/NAME".

@@ -22,6 +22,7 @@ function brokenWords() {
 // inspect runs axe-core on the current page. It checks two of the four looks, unless it saves screenshots of all in a directory.
 async function inspect(page, name, screenshots) {
 	const looks = [['light', 1440], ['dark', 390]].concat(screenshots ? [['dark', 1440], ['light', 390]] : []);
+	const size = page.viewportSize();
 	await page.evaluate(axe.source);
 	await page.evaluate(() => document.addEventListener('htmx:confirm', window.hold = (e) => e.preventDefault()));
 	await page.waitForFunction(() => !document.querySelector('.htmx-request'));
@@ -38,7 +39,7 @@ async function inspect(page, name, screenshots) {
 	}
 	assert.equal(await page.evaluate(() => window.injected ?? document.querySelector('img:not([alt])')), null);
 	await page.evaluate(() => document.removeEventListener('htmx:confirm', window.hold));
-	await page.setViewportSize({ width: 1440, height: 900 });
+	await page.setViewportSize(size);
 }
 
 // tabThrough presses Tab until the focus has been on every link and control, and fails unless it was visible on each.

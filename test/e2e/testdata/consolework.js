@@ -8,14 +8,18 @@ const fs = require('node:fs');
 const { promisify } = require('node:util');
 const { chromium } = require('playwright-core');
 const looks = require('./consolelooks.js');
+const truthScenes = require('./consoletruth.js');
 
 const [executablePath, binary, dataDir, token, address, origin, chosen, screenshots] = process.argv.slice(2);
 const run = async (program, ...args) => (await promisify(execFile)(program, args, { maxBuffer: 1 << 26 })).stdout;
 const covey = async (...args) => (await run(binary, '--data-dir', dataDir, ...args)).trim();
+const start = (...args) => spawn(binary, ['--data-dir', dataDir, ...args], { stdio: 'ignore' });
 const range = (count) => [...Array(count).keys()];
 
 // The pages of an admin, of the same admin's second tab, and of a token that may only read.
 let page, tab, reader;
+// pointer is how follow activates a control, unless it uses the keyboard.
+let pointer;
 
 async function api(method, path, body, headers = {}) {
 	const raw = typeof body === 'string' || Buffer.isBuffer(body);
@@ -39,11 +43,11 @@ def handler(event, context):
     return {"billed": True}
 `;
 
-async function deploy(name, manifest, source = worker) {
+async function deploy(name, manifest, source = worker, ...flags) {
 	const dir = fs.mkdtempSync(`${process.env.HOME}/function`);
 	fs.writeFileSync(`${dir}/covey.yaml`, `app: shop\nname: ${name}\nruntime: python\ntimeout: 10m\n${manifest}\n`);
 	fs.writeFileSync(`${dir}/main.py`, source);
-	await covey('deploy', dir, '--yes');
+	await covey('deploy', dir, '--yes', ...flags);
 }
 
 // submit makes a background call for each event, with the IDs NAME-000 and so on.
@@ -63,14 +67,21 @@ async function see(selector, text, on = page) {
 	await found.waitFor();
 }
 
-// follow activates a link or a button with the keyboard, and waits for the next page.
+// follow activates a link or a button, and waits for the next page. It uses the keyboard, except after the scenes "mouse" and "phone".
 async function follow(control) {
-	await Promise.all([control.page().waitForEvent('load'), control.press('Enter')]);
+	const on = control.page();
+	await control.waitFor();
+	if (pointer) { // a refresh in the middle of a tap would swallow it
+		await on.evaluate(() => document.addEventListener('htmx:confirm', (event) => event.preventDefault()));
+		await on.waitForFunction(() => !document.querySelector('.htmx-request'));
+	}
+	await Promise.all([on.waitForEvent('load'), pointer ? control[pointer]() : control.press('Enter')]);
+	if (pointer) await on.mouse.move(0, 0); // a page does not refresh while the pointer is on a chart or a log
 }
 
 async function search(label, text) {
 	await page.getByLabel(label).fill(text);
-	await follow(page.getByLabel(label));
+	await follow(pointer ? page.locator('form', { has: page.getByLabel(label) }).getByRole('button') : page.getByLabel(label));
 }
 
 async function look(name) {
@@ -79,11 +90,10 @@ async function look(name) {
 	await looks.inspect(page, name, screenshots);
 }
 
+const shell = (command) => run('sh', '-ec', `covey() { "${binary}" --data-dir "${dataDir}" "$@"; }; ${command}`);
+
 // printed runs the command at the foot of the page.
-async function printed() {
-	const command = await page.locator('footer code').innerText();
-	return run('sh', '-ec', `covey() { "${binary}" --data-dir "${dataDir}" "$@"; }; ${command}`);
-}
+const printed = async () => shell(await page.locator('footer code').innerText());
 
 // act carries out the action behind a link. A reader must not be offered it, and a tab with the same dialog must be refused afterwards.
 async function act(button, asks, says) {
@@ -107,6 +117,15 @@ async function download(name = 'Download') {
 
 const scenes = {
 	async looks() {},
+
+	async mouse() {
+		pointer = 'click';
+	},
+
+	async phone() {
+		pointer = 'tap';
+		for (const each of [page, tab]) await each.setViewportSize({ width: 390, height: 844 });
+	},
 
 	async failures() {
 		await deploy('bill', 'triggers: {bills: {async: true, attempts: 1}}');
@@ -190,7 +209,7 @@ const scenes = {
 		assert.equal(await page.evaluate(() => document.activeElement.textContent), 'All groups and maps');
 
 		await follow(link('only delayed (3)'));
-		await see('#list tbody', String(new Date(Date.now() + 365 * 86_400_000).getFullYear()));
+		await see('#list tbody', String(new Date(Date.now() + 365 * 86_400_000).getUTCFullYear()));
 		await act(link('Cancel', row('more-000')), 'Cancel the waiting call more-000 of shop/slow?', 'Cancelled 1 call.');
 		await open('groups?app=shop&prefix=ac');
 		await look('groups');
@@ -210,13 +229,24 @@ const scenes = {
 		await deploy('later', 'triggers: {postponed: {async: true}}');
 		await covey('trigger', 'pause', 'shop/postponed');
 		for (const batch of range(50)) await submit('later', `many${batch}`, range(250).map(() => ({})), { group: 'many' });
-		const first = await page.request.get(`${origin}/console/actions/cancel?app=shop&group=many&drawn=2999-01-01T00:00`);
-		assert.match(await first.text(), /Counting what this would affect/);
-		assert.equal(first.headers().refresh, '1');
-		await open('calls?app=shop&function=later&status=waiting');
-		await see('h1', '12,500 waiting');
-		await page.goto(first.url());
+		// firstAnswer returns the HTML with which a page begins. The page then moves on by itself.
+		const firstAnswer = async (path) => {
+			let html;
+			await page.route('**/console/**', async (route) => {
+				const response = await route.fetch();
+				html = await response.text();
+				await route.fulfill({ response });
+			}, { times: 1 });
+			await open(path);
+			return html;
+		};
+		assert.match(await firstAnswer('actions/cancel?app=shop&group=many&drawn=2999-01-01T00:00'), /Counting what this would affect/);
 		await see('h1', 'Cancel 12,500 unfinished calls');
+		const list = await firstAnswer('calls?app=shop&function=later&status=waiting');
+		assert.match(list, /<h1[^>]*>Counting the calls…/);
+		assert.doesNotMatch(list, /No call|<b>0<|Cancel all/);
+		await see('h1', '12,500 waiting');
+		await link('Cancel all').waitFor();
 	},
 
 	async map() {
@@ -225,7 +255,7 @@ const scenes = {
 		const failing = { 1: { fail: 'os', n: '<img src=x onerror="window.injected=1">' } };
 		for (const n of range(30)) failing[n + 5] = { fail: 'value', n };
 		fs.writeFileSync(inputs, range(2000).map((n) => `${JSON.stringify(failing[n] ?? { hold: 0.3 })}\n`).join(''));
-		const map = spawn(binary, ['--data-dir', dataDir, 'map', 'shop/resize', inputs], { stdio: 'ignore' });
+		const map = start('map', 'shop/resize', inputs);
 		try {
 			await open('');
 			await see('#groups', /map of resize, running.*[1-9]\d* of 2,000 done.*[1-9]\.\d\/s/s);
@@ -253,7 +283,7 @@ const scenes = {
 	async queues() {
 		await deploy('pack', 'sources: {queue/orders: {}}\ntriggers: {packing: {queue: orders, attempts: 2, minBackoff: 1h}}', 'def handler(event, context):\n    raise OSError("no box")\n');
 		await open('functions/shop/pack?tab=triggers');
-		await act(link('Pause'), 'Pause the trigger shop/packing?', 'is paused');
+		await act(link('Pause'), 'Pause the trigger shop/packing?', 'Paused the trigger');
 		await see('tbody', 'paused');
 		const noise = Buffer.concat([Buffer.from([0xff]), randomBytes(499)]);
 		fs.writeFileSync(`${process.env.HOME}/noise`, noise);
@@ -267,7 +297,7 @@ const scenes = {
 		await see('#total-Unfinished', '4 now');
 		await look('queue-paused');
 		await act(link('Delete', page.locator('#list tbody tr').last()), /^Delete the message \S+ of queue\/orders/, 'Deleted 1 message.');
-		await act(link('Resume'), 'Resume the trigger shop/packing?', 'is active');
+		await act(link('Resume'), 'Resume the trigger shop/packing?', 'Resumed the trigger');
 		await see('h1', /^3 waiting \(3 retrying\)\.$/);
 		await follow(page.getByRole('link', { name: /^waiting/ })); // the page may have opened while they ran
 		await follow(link('only retrying (3)'));
@@ -385,7 +415,7 @@ const scenes = {
 		assert.equal(await page.getByRole('link', { name: 'Roll back' }).count(), 0);
 		await deploy('cart', '', 'def handler(event, context):\n    raise KeyError("broken")\n');
 		await open('functions/shop/cart');
-		await act(link('Roll back to version 1'), 'Roll shop/cart back to version 1?', 'version 1 is live');
+		await act(link('Roll back to version 1'), 'Roll shop/cart back to version 1?', 'Rolled shop/cart back to version 1.');
 		const shift = async (on, percent, version) => {
 			await on.getByLabel('Percent of calls').fill(percent);
 			await on.getByLabel('To version').selectOption(version);
@@ -405,7 +435,7 @@ const scenes = {
 		await see('h1', 'Version 2 of shop/cart is failing');
 		await see('h1 + pre', 'broken');
 		await look('function-canary');
-		await act(link('Undo the canary'), 'Stop sending calls of shop/cart to version 2?', 'Now version 1 is live.');
+		await act(link('Undo the canary'), 'Stop sending calls of shop/cart to version 2?', 'Sent all calls of shop/cart to version 1.');
 
 		// A dialog from before a deploy must not bring the old version back.
 		await tab.goto(page.url());
@@ -416,14 +446,14 @@ const scenes = {
 		await open('functions/shop/cart?tab=versions');
 		await shift(page, '10', '1');
 		await see('h1', 'shop/cart runs version 3, and sends 10% of its calls to version 1.');
-		await act(link('Promote version 1'), 'Promote version 1 of shop/cart?', 'Now version 1 is live.');
+		await act(link('Promote version 1'), 'Promote version 1 of shop/cart?', 'Sent all calls of shop/cart to version 1.');
 		await open('releases');
 		assert.match(await printed(), /cart/);
 		await look('releases');
 		await tab.goto(origin + await link('Roll back to this').getAttribute('href'));
 		await open('activity?search=rollback', tab);
 		assert.doesNotMatch(await tab.innerText('main'), /create rollback/, 'a question alone is no change');
-		await act(link('Roll back to this', row('version 1 -> 3')), /^Return shop from release \d+ to release/, 'has returned to release');
+		await act(link('Roll back to this', row('version 1 -> 3')), /^Return shop from release \d+ to release/, 'Returned app shop to release');
 
 		await open('functions/shop/cart?tab=test');
 		await page.getByLabel('Payload').fill('{"status": 503}');
@@ -456,7 +486,7 @@ const scenes = {
 		await look('execution');
 		await act(link('Resume on the live version'), 'Resume order-1 on version 2 of shop/order?', 'Resumed order-1.');
 		await open('executions/shop/order?status=failed');
-		await act(link('Resume all on the live version'), 'Resume all failed executions of shop/order', 'Resumed 2 executions.');
+		await act(link('Resume all on the live version'), 'Resume 2 failed executions of order on version 2', 'Resumed 2 executions.');
 	},
 
 	async nodes() {
@@ -464,17 +494,17 @@ const scenes = {
 		await follow(link('Drain'));
 		await see('.notice', 'Every call will be refused');
 		await follow(link('Go back'));
-		await act(link('Drain'), 'Drain the node node-1?', 'node-1 is draining.');
+		await act(link('Drain'), 'Drain the node node-1?', 'Began to drain node-1.');
 		await open('');
 		await see('h1', 'No node takes calls');
 		await open('nodes');
-		await act(link('Stop draining'), 'Stop draining the node node-1?', 'takes calls again');
+		await act(link('Stop draining'), 'Stop draining the node node-1?', 'Stopped draining node-1.');
 	},
 };
 
 // signIn returns a page that has asked for the functions, and has got there through the form.
 async function signIn(browser, secret) {
-	const context = await browser.newContext({ ignoreHTTPSErrors: true, viewport: { width: 1440, height: 900 } });
+	const context = await browser.newContext({ ignoreHTTPSErrors: true, timezoneId: 'Asia/Kolkata', hasTouch: chosen.includes('phone'), viewport: { width: 1440, height: 900 } });
 	context.setDefaultTimeout(90_000);
 	const own = await context.newPage();
 	await open('functions?search=x', own);
@@ -494,6 +524,7 @@ async function signIn(browser, secret) {
 		const complaints = [];
 		page.on('pageerror', (error) => complaints.push(error.message));
 		page.on('console', (message) => /Content.Security/.test(message.text()) && complaints.push(message.text()));
+		Object.assign(scenes, truthScenes({ page, tab, api, covey, start, deploy, submit, open, link, row, see, follow, search, look, shell, printed, download, range }));
 		for (const scene of chosen.split(' ')) await scenes[scene]();
 		assert.deepEqual(complaints, []);
 	} catch (error) {

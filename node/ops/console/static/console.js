@@ -1,15 +1,18 @@
-// Draws charts, shows times in the reader's zone, and decides when a page refreshes.
+// Draws charts, shortens today's times, and decides when a page refreshes.
 // Everything else works without JavaScript.
 'use strict';
 
-const clock = { hour: '2-digit', minute: '2-digit', hourCycle: 'h23' };
+// All times are in UTC, as in the filters and the commands. A time's tooltip has the reader's zone.
+const clock = (at, length) => `${at.toISOString().slice(11, 11 + length)} UTC`;
 let plots = [];
 
 function showTimes() {
 	for (const element of document.querySelectorAll('time')) {
 		const at = new Date(element.dateTime);
-		const today = at.toDateString() === new Date().toDateString();
-		element.textContent = at.toLocaleString([], today ? { ...clock, second: '2-digit' } : { ...clock, year: 'numeric', month: 'short', day: 'numeric' });
+		if (isNaN(at)) continue;
+		const day = at.toISOString().slice(0, 10);
+		element.textContent = day === new Date().toISOString().slice(0, 10) ? clock(at, 8) : `${day} ${clock(at, 8)}`;
+		element.title = at.toLocaleString([], { timeZoneName: 'short' });
 	}
 }
 
@@ -59,7 +62,7 @@ function drawChart(element) {
 		ctx.stroke();
 		ctx.restore();
 	};
-	const time = (seconds) => new Date(seconds * 1000).toLocaleTimeString([], clock);
+	const time = (seconds) => clock(new Date(seconds * 1000), 5);
 	const describe = ({ cursor: { idx } }) => {
 		const values = names.map((name, i) => `${name} ${amount(data[i + 1][idx] ?? 0)}`);
 		const deploys = (marks ?? []).filter(([at]) => at === data[0][idx]).map(([, label]) => `deployed ${label}`);
@@ -67,10 +70,10 @@ function drawChart(element) {
 	};
 	const step = data[0][1] - data[0][0];
 	return new uPlot({
-		width: element.clientWidth, height: 140, padding: [8, 28, 0, 0], legend: { show: false }, cursor: { y: false, drag: { x: false } },
+		width: element.clientWidth, height: 140, padding: [8, 32, 0, 0], legend: { show: false }, cursor: { y: false, drag: { x: false } },
 		scales: { x: { range: (u, min, max) => [min - step, max + step] }, y: { range: (u, min, max) => [0, top(max)] } },
 		axes: [
-			{ ...axis, size: 24, space: 70, values: (u, ticks) => ticks.map(time) },
+			{ ...axis, size: 24, space: 80, values: (u, ticks) => ticks.map(time) },
 			{ ...axis, size: 64, incrs, grid: { stroke: color('line'), width: 1 }, values: (u, ticks) => ticks.map(amount) },
 		],
 		series: [{}, ...names.map(series)],
@@ -104,7 +107,11 @@ function remember() {
 	const among = alike().indexOf(focused);
 	const overall = focusable().indexOf(focused);
 	const offsets = scrollable().map((element) => [element.scrollLeft, element.scrollTop]);
+	const chosen = document.querySelector('#shift select')?.value;
 	return () => {
+		for (const option of document.querySelectorAll('#shift option')) {
+			if (option.value === chosen) option.selected = true;
+		}
 		scrollable().forEach((element, i) => element.scrollTo(...offsets[i] ?? [0, 0]));
 		if (overall >= 0) (alike()[among] ?? focusable()[overall] ?? focusable().at(-1))?.focus({ preventScroll: true });
 	};
