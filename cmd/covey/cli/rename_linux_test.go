@@ -16,7 +16,6 @@ func TestOnATerminalADeployAsksAboutARename(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = stop() }()
-	variables := map[string]string{"COVEY_ADDR": address, "COVEY_TOKEN": token}
 	dir := testenv.Tree(t, map[string]string{"main.py": "def handler(e, c): pass"})
 	for _, step := range []struct{ name, answers, want string }{
 		{"bill", "", "new function bill"},
@@ -28,12 +27,9 @@ func TestOnATerminalADeployAsksAboutARename(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, "covey.yaml"), []byte(manifest), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		var said strings.Builder
-		env := Env{Stdin: terminalWith(t, step.answers), Stdout: &said, Stderr: &said}
-		env.LookupEnv = func(name string) (string, bool) { v, ok := variables[name]; return v, ok }
-		Run(t.Context(), env, []string{"deploy", dir})
-		if !strings.Contains(said.String(), step.want) || strings.Count(said.String(), "[y/N]") != strings.Count(step.answers, "\n") {
-			t.Errorf("%+v:\n%s", step, &said)
+		_, _, said := runAt(t, address, token, terminalWith(t, step.answers), "deploy "+dir)
+		if !strings.Contains(said, step.want) || strings.Count(said, "[y/N]") != strings.Count(step.answers, "\n") {
+			t.Errorf("%+v:\n%s", step, said)
 		}
 	}
 }

@@ -22,6 +22,17 @@ import (
 	"github.com/covey-dev/covey/test/testenv"
 )
 
+// runAt runs a command line against a node.
+func runAt(t *testing.T, address, token string, stdin io.Reader, line string) (code int, stdout, stderr string) {
+	var out, errs strings.Builder
+	settings := map[string]string{"COVEY_ADDR": address, "COVEY_TOKEN": token}
+	code = Run(t.Context(), Env{Stdin: stdin, Stdout: &out, Stderr: &errs, LookupEnv: func(name string) (string, bool) {
+		value, set := settings[name]
+		return value, set
+	}}, strings.Fields(line))
+	return code, out.String(), errs.String()
+}
+
 func TestLargeImportKeepsItsOrderAndLineNumbers(t *testing.T) {
 	t.Parallel()
 	address, token, stop, err := startEvents(t.TempDir())
@@ -30,13 +41,8 @@ func TestLargeImportKeepsItsOrderAndLineNumbers(t *testing.T) {
 	}
 	defer stop()
 	covey := func(input, line string) (stdout, stderr string) {
-		var out, errs strings.Builder
-		settings := map[string]string{"COVEY_ADDR": address, "COVEY_TOKEN": token}
-		Run(t.Context(), Env{Stdin: strings.NewReader(input), Stdout: &out, Stderr: &errs, LookupEnv: func(name string) (string, bool) {
-			value, set := settings[name]
-			return value, set
-		}}, strings.Fields(line))
-		return out.String(), errs.String()
+		_, stdout, stderr = runAt(t, address, token, strings.NewReader(input), line)
+		return stdout, stderr
 	}
 	// Each key occurs twice in the first batch, and again in the second.
 	const keys, rounds = batchLines / 2, 3
@@ -72,14 +78,8 @@ func TestAnExportShowsOneMomentOrWritesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stop()
-	covey := func(address, input, line string) (code int, stdout, stderr string) {
-		var out, errs strings.Builder
-		settings := map[string]string{"COVEY_ADDR": address, "COVEY_TOKEN": token}
-		code = Run(t.Context(), Env{Stdin: strings.NewReader(input), Stdout: &out, Stderr: &errs, LookupEnv: func(name string) (string, bool) {
-			value, set := settings[name]
-			return value, set
-		}}, strings.Fields(line))
-		return code, out.String(), errs.String()
+	covey := func(address, input, line string) (int, string, string) {
+		return runAt(t, address, token, strings.NewReader(input), line)
 	}
 	const items = 14 // they fill two pages
 	var round, disturbances atomic.Int32

@@ -11,7 +11,11 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/cluster/state/statetest"
+	"github.com/covey-dev/covey/events/bucket"
+	"github.com/covey-dev/covey/events/bucket/buckettest"
+	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -48,18 +52,7 @@ func TestAPublicRouteWithholdsPrivateFiles(t *testing.T) {
 		var log strings.Builder
 		s := NewServer(nil, func(context.Context, string, string, ...string) (string, func(), error) { return dir, func() {}, nil }, zerolog.New(&log))
 		for range 2 { // the second round gets cached verdicts
-			var served []string
-			for name := range strings.FieldsSeq(all) {
-				f, err := s.open(t.Context(), cluster.View(), route, name)
-				if err == nil {
-					served = append(served, name)
-					err = f.Close()
-				}
-				if err != nil && !errors.Is(err, fs.ErrNotExist) {
-					t.Fatal(err)
-				}
-			}
-			if got := strings.Join(served, " "); got != c.want {
+			if got := served(t, s, cluster.View(), route, all); got != c.want {
 				t.Errorf("%s: served %q, want %q", c.name, got, c.want)
 			}
 		}
@@ -68,4 +61,47 @@ func TestAPublicRouteWithholdsPrivateFiles(t *testing.T) {
 			t.Errorf("%s: the log must name each withheld file once:\n%s", c.name, &log)
 		}
 	}
+}
+
+func TestAPublicBucketWithholdsWhatAFolderDoes(t *testing.T) {
+	t.Parallel()
+	cluster := statetest.New(t)
+	source := &clusterpb.Source{App: "shop", Kind: string(state.BucketSource), Name: "site"}
+	cluster.Source(source)
+	objects := bucket.New(buckettest.NewItems(), buckettest.NewBlobs(), clock.System{})
+	for name, content := range map[string]string{
+		"intro.key": "PK\x03\x04", "id_rsa": "", "dump.sql": "", "users": "SQLite format 3\x00", "config.php": "",
+		"_headers": strings.Repeat("# a long file\n", 2000) + "Basic-Auth: ann:secret",
+	} {
+		in := bucket.Of(cluster.View().Source(state.SourceKeyOf(source)))
+		if _, err := objects.Put(t.Context(), in, name, strings.NewReader(content), bucket.WriteOptions{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s := NewServer(objects, nil, zerolog.Nop()) // the routes share its cache of verdicts
+	for screened, want := range map[bool]string{true: "intro.key", false: "intro.key dump.sql users config.php _headers"} {
+		route := &clusterpb.Trigger{App: "shop", From: &clusterpb.Trigger_Route{Route: &clusterpb.Route{
+			Auth: "public", Files: &clusterpb.StaticFiles{Bucket: "site", Screened: screened},
+		}}}
+		if got := served(t, s, cluster.View(), route, "intro.key id_rsa dump.sql users config.php _headers"); got != want {
+			t.Errorf("screened %t: served %q, want %q", screened, got, want)
+		}
+	}
+}
+
+// served returns those of some names that a route serves.
+func served(t *testing.T, s *Server, view *state.View, route *clusterpb.Trigger, names string) string {
+	t.Helper()
+	var found []string
+	for name := range strings.FieldsSeq(names) {
+		f, err := s.open(t.Context(), view, route, name)
+		if err == nil {
+			found = append(found, name)
+			err = f.Close()
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			t.Fatal(err)
+		}
+	}
+	return strings.Join(found, " ")
 }
