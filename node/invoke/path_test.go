@@ -294,7 +294,7 @@ func TestFullClusterIsBusy(t *testing.T) {
 	if len(w.asked) > maxSends {
 		t.Errorf("asked %d times", len(w.asked))
 	}
-	if rec, _ := w.path.cfg.Records.Find("r"); rec.Outcome != "error" || len(rec.Attempts) != len(w.asked) {
+	if rec, _ := w.path.cfg.Records.Find("r"); rec.Outcome != "refused" || len(rec.Attempts) != len(w.asked) {
 		t.Errorf("record %+v", rec)
 	}
 }
