@@ -39,6 +39,8 @@ type Surveyed struct {
 	// Queue and Seq are empty once its message is gone.
 	Queue string
 	Seq   uint64
+	// Input is the beginning of its payload. Only a list has it.
+	Input string
 }
 
 // Survey counts an app's calls by stage and by cause, and lists those of one stage. Its time does not grow with their number.
@@ -78,7 +80,9 @@ func (c *Calls) Survey(ctx context.Context, app string, q SurveyQuery) (Survey, 
 	out := Survey{SurveyResponse: res}
 	for _, e := range res.GetEntries() {
 		if m := e.GetMessage(); m != nil {
-			out.Calls = append(out.Calls, c.surveyed(app, m, e.GetPlace()))
+			call := c.surveyed(app, m, e.GetPlace())
+			call.Input = e.GetInput()
+			out.Calls = append(out.Calls, call)
 			continue
 		}
 		r, err := dispatch.ReadResult(e.GetResult())

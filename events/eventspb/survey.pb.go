@@ -388,10 +388,12 @@ func (x *CauseCount) GetLetters() uint64 {
 
 // Surveyed is a message without its payload, or a result.
 type Surveyed struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Place         string                 `protobuf:"bytes,1,opt,name=place,proto3" json:"place,omitempty"`
-	Message       *Stored                `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	Result        *Item                  `protobuf:"bytes,3,opt,name=result,proto3" json:"result,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Place   string                 `protobuf:"bytes,1,opt,name=place,proto3" json:"place,omitempty"`
+	Message *Stored                `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	Result  *Item                  `protobuf:"bytes,3,opt,name=result,proto3" json:"result,omitempty"`
+	// The beginning of the message's payload, if that is text and stored with the message.
+	Input         string `protobuf:"bytes,4,opt,name=input,proto3" json:"input,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -447,6 +449,13 @@ func (x *Surveyed) GetResult() *Item {
 	return nil
 }
 
+func (x *Surveyed) GetInput() string {
+	if x != nil {
+		return x.Input
+	}
+	return ""
+}
+
 var File_events_eventspb_survey_proto protoreflect.FileDescriptor
 
 const file_events_eventspb_survey_proto_rawDesc = "" +
@@ -479,11 +488,12 @@ const file_events_eventspb_survey_proto_rawDesc = "" +
 	"CauseCount\x12\x14\n" +
 	"\x05cause\x18\x01 \x01(\tR\x05cause\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x18\n" +
-	"\aletters\x18\x03 \x01(\x04R\aletters\"\x82\x01\n" +
+	"\aletters\x18\x03 \x01(\x04R\aletters\"\x98\x01\n" +
 	"\bSurveyed\x12\x14\n" +
 	"\x05place\x18\x01 \x01(\tR\x05place\x121\n" +
 	"\amessage\x18\x02 \x01(\v2\x17.covey.events.v1.StoredR\amessage\x12-\n" +
-	"\x06result\x18\x03 \x01(\v2\x15.covey.events.v1.ItemR\x06result*\xa5\x01\n" +
+	"\x06result\x18\x03 \x01(\v2\x15.covey.events.v1.ItemR\x06result\x12\x14\n" +
+	"\x05input\x18\x04 \x01(\tR\x05input*\xa5\x01\n" +
 	"\x05Stage\x12\x15\n" +
 	"\x11STAGE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vSTAGE_READY\x10\x01\x12\x11\n" +

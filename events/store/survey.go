@@ -273,7 +273,7 @@ func (s *survey) list(res *eventspb.SurveyResponse) {
 				if !s.lists(&p, f) {
 					continue
 				}
-				e := p.src.entry(f.key, f.value)
+				e := p.src.surveyed(f.key, f.value)
 				e.Place = base64.RawURLEncoding.EncodeToString([]byte(p.name + "\x00" + f.key))
 				if res.More = !page.add(proto.Size(e)); res.More {
 					return false

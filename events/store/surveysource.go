@@ -1,8 +1,10 @@
 package store
 
 import (
+	"fmt"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/go-json-experiment/json"
 	"google.golang.org/protobuf/proto"
@@ -17,7 +19,7 @@ type source interface {
 	// each visits the entries from a key on, in order, until visit returns false.
 	each(from string, visit func(key string, value []byte) bool)
 	facts(key string, value []byte) facts
-	entry(key string, value []byte) *eventspb.Surveyed
+	surveyed(key string, value []byte) *eventspb.Surveyed
 }
 
 // listSource reads a queue's live messages or dead letters. Its keys are sequence numbers.
@@ -71,12 +73,22 @@ func (s listSource) facts(_ string, value []byte) facts {
 	return f
 }
 
-func (s listSource) entry(key string, value []byte) *eventspb.Surveyed {
-	m := brief(s.v.stored(s.queue, seqOfKey(key), value))
+func (s listSource) surveyed(key string, value []byte) *eventspb.Surveyed {
+	m := s.v.stored(s.queue, seqOfKey(key), value)
 	if s.dead {
 		m.State = eventspb.State_STATE_DEAD
 	}
-	return &eventspb.Surveyed{Message: m}
+	input := inputOf(m.GetMessage())
+	return &eventspb.Surveyed{Message: brief(m), Input: input}
+}
+
+// inputOf returns the first characters of a payload, or "" unless it is text.
+func inputOf(m *eventspb.Message) string {
+	const most = 120
+	if m.GetContentType() == ChangeType || !utf8.Valid(m.GetBody()) {
+		return ""
+	}
+	return fmt.Sprintf("%.*s", most, m.GetBody())
 }
 
 // resultSource reads the results of an app's asynchronous calls. Its keys are the calls' IDs.
@@ -141,6 +153,6 @@ func (s resultSource) hasMessage(id string) bool {
 	return at > 0 && (s.v.find(events.Name(events.KindTrigger, app, id[at+1:]), id[:at]) != nil || s.v.find(events.Name(events.KindQueue, app, id[at+1:]), id[:at]) != nil)
 }
 
-func (s resultSource) entry(_ string, value []byte) *eventspb.Surveyed {
+func (s resultSource) surveyed(_ string, value []byte) *eventspb.Surveyed {
 	return &eventspb.Surveyed{Result: s.item(value)}
 }

@@ -7901,6 +7901,9 @@ components:
         function: {description: '`function` is empty if no function consumes the queue.', type: string}
         group: {type: string}
         id: {type: string}
+        input:
+          description: '`input` has up to 120 characters of a textual payload, while its message exists. A very large payload has none.'
+          type: string
         next:
           description: '`next` is when its delay ends, or the time of its next retry.'
           format: date-time

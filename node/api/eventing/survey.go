@@ -106,7 +106,7 @@ func (s *Messages) survey(c *rest.Request, in wire.SurveyQuery) error {
 		item := wire.SurveyItem{
 			Status: status.Status, WaitReason: status.WaitReason, Cancelling: status.Cancelling,
 			ID: call.ID, Function: call.Function, Seq: call.Seq, Group: call.Group, Priority: call.Priority, Attempts: call.Attempts,
-			Reason: call.Reason, Accepted: call.Accepted, Next: call.Next, Finished: call.Finished, Took: wire.Duration(call.Took),
+			Input: call.Input, Reason: call.Reason, Accepted: call.Accepted, Next: call.Next, Finished: call.Finished, Took: wire.Duration(call.Took),
 		}
 		if call.Queue != "" {
 			kind, _, name := trigger.OwnerOf(s.Control.View(), call.Queue)

@@ -63,6 +63,8 @@ type SurveyItem struct {
 	Group    string `json:"group,omitempty"`
 	Priority string `json:"priority,omitempty" enum:"high,low"`
 	Attempts uint32 `json:"attempts"`
+	// Input has up to 120 characters of a textual payload, while its message exists. A very large payload has none.
+	Input string `json:"input,omitempty"`
 	// Reason says why the last attempt failed.
 	Reason   string    `json:"reason,omitempty"`
 	Accepted time.Time `json:"accepted"`

@@ -1,5 +1,6 @@
 // Scenes for consolework.js, which check that a page covers what it claims, that a remedy fits its problem,
 // and that an action acts on what was shown. Each needs a node of its own.
+/* global document -- in the functions that run in the page */
 const assert = require('node:assert/strict');
 const { once } = require('node:events');
 const fs = require('node:fs');
@@ -21,7 +22,10 @@ module.exports = ({ page, tab, api, covey, start, deploy, submit, open, link, ro
 		return covey('queue', 'send', `shop/${queue}`, '--lines', '--file', `${process.env.HOME}/lines`, ...flags);
 	};
 	const status = () => covey('status').catch((error) => error.stdout);
-	const offers = () => page.locator('a[href*="/actions/"]').allInnerTexts();
+	// offers waits until the page has exactly these actions. A refresh may lack some, if a part of it was late.
+	const offers = (...labels) => page.waitForFunction(
+		(want) => [...document.querySelectorAll('a[href*="/actions/"]')].map((a) => a.textContent).join() === want, labels.join(),
+	);
 	const broken = (why) => `def handler(event, context):\n    raise KeyError("${why}")\n`;
 	const oneAttempt = (name) => `triggers: {${name}: {async: true, attempts: 1}}`;
 
@@ -35,6 +39,7 @@ module.exports = ({ page, tab, api, covey, start, deploy, submit, open, link, ro
 			await follow(page.getByRole('button', { name: 'Filter' }));
 			await see('#cause', 'ValueError');
 			await see('#list h2', '10 failed calls');
+			await see('#list tbody th', /value-007\s*{"fail":"value","n":7}/);
 			await look('cause');
 
 			// Failures that come after the question stay, even if their calls are older.
@@ -79,7 +84,7 @@ module.exports = ({ page, tab, api, covey, start, deploy, submit, open, link, ro
 			await follow(link('Discard', row('more-000')));
 			await confirm('more-000', 'Discarded 1 message.');
 			await see('#groups', 'none left to retry');
-			assert.deepEqual(await offers(), []);
+			await offers();
 			await look('discarded');
 		},
 
@@ -134,7 +139,7 @@ module.exports = ({ page, tab, api, covey, start, deploy, submit, open, link, ro
 
 		async arrivals() {
 			await covey('queue', 'create', 'shop/mail');
-			await send('mail', 44);
+			await send('mail', 1044); // more than one request lists
 			await send('mail', 3, '--delay', '24h');
 			await open('queues/shop/queue/mail');
 			await follow(link('only delayed (3)'));
@@ -143,7 +148,7 @@ module.exports = ({ page, tab, api, covey, start, deploy, submit, open, link, ro
 			await follow(link('all'));
 			await follow(link('Delete all'));
 			await send('mail', 5);
-			await confirm('Delete 44 waiting messages of queue/mail', 'Deleted 44 messages.');
+			await confirm('Delete 1,044 waiting messages of queue/mail', 'Deleted 1,044 messages.');
 			await see('h1', /^5 waiting\.$/);
 
 			await deploy('resize', 'triggers: {resizing: {async: true, maxConcurrency: 1}}', 'import covey, time\ndef handler(event, context):\n    covey.progress("a<b")\n    time.sleep(500)\n');
@@ -159,7 +164,7 @@ module.exports = ({ page, tab, api, covey, start, deploy, submit, open, link, ro
 			await see('h1', 'and 0 have failed');
 			await follow(page.getByRole('link', { name: /^running/ }));
 			await see('#list h2', '1 running call');
-			assert.deepEqual(await offers(), []);
+			await offers();
 			await follow(page.locator('#list tbody th a'));
 			await see('#progress', 'a<b');
 			map.kill();
@@ -179,11 +184,11 @@ module.exports = ({ page, tab, api, covey, start, deploy, submit, open, link, ro
 			await call('cart:staging', 6);
 			await open('');
 			await see('h1', 'shop/cart:3 failed 6 of 6 calls');
-			assert.deepEqual(await offers(), ['Roll staging back to version 2']);
+			await offers('Roll staging back to version 2');
 			assert.match(await status(), /covey rollback shop\/cart --alias staging --to 2/);
 			await look('overview-staging');
 			await follow(link('Open shop/cart'));
-			assert.deepEqual(await offers(), ['Roll staging back to version 2']);
+			await offers('Roll staging back to version 2');
 			await follow(link('Roll staging back to version 2'));
 			await confirm('Roll the alias staging of shop/cart back to version 2?', 'Rolled the alias staging');
 			await see('h1', 'shop/cart runs version 2.');
@@ -195,7 +200,7 @@ module.exports = ({ page, tab, api, covey, start, deploy, submit, open, link, ro
 			await follow(page.getByRole('button', { name: 'Shift' }));
 			await confirm('Send 50% of the calls', 'Sent 50% of the calls of shop/cart to version 1.');
 			await see('#canary', /The calls since .* UTC/);
-			assert.deepEqual(await offers(), ['Undo the canary', 'Promote version 1']);
+			await offers('Undo the canary', 'Promote version 1');
 			await open('functions/shop/cart', tab);
 			await call('cart:1', 1);
 			await see('#instances tr:has(td[data-label=Version]:text-is("1"))', 'limit 128 MiB each', tab);
@@ -214,7 +219,7 @@ module.exports = ({ page, tab, api, covey, start, deploy, submit, open, link, ro
 			await call('cart', 6);
 			await open('');
 			await see('.remedy', 'version 4 has failed too');
-			assert.deepEqual(await offers(), ['Roll back to version 2']);
+			await offers('Roll back to version 2');
 			await follow(link('Roll back to version 2'));
 			await confirm('Roll shop/cart back to version 2?', 'Rolled shop/cart back to version 2.');
 
@@ -224,7 +229,7 @@ module.exports = ({ page, tab, api, covey, start, deploy, submit, open, link, ro
 			await see('.notice', 'Version 5 of cart has failed 6 of 6 calls in the last day.');
 			await confirm('Send 10% of the calls', 'Sent 10%');
 			await see('h1', 'Version 5 of shop/cart is failing.');
-			assert.deepEqual(await offers(), ['Undo the canary']);
+			await offers('Undo the canary');
 			await look('canary-failing');
 		},
 
@@ -276,7 +281,7 @@ module.exports = ({ page, tab, api, covey, start, deploy, submit, open, link, ro
 			await open('functions/shop/part1');
 			await see('h1', 'shop/part1 runs version 1.');
 			await see('.problems', /warning.*found no node/s);
-			assert.deepEqual(await offers(), []);
+			await offers();
 			assert.doesNotMatch(await status(), /critical.*part1|rollback shop\/part1/);
 			await look('function-refused');
 		},
