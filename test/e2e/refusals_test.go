@@ -136,7 +136,7 @@ def handler(event, context):
 `
 	const shop = "name: shop\nmaxInstances: 1\n"
 	project := func(edit int, settings string) string {
-		return folder(t, "main.py", fmt.Sprint(code, "# ", edit), "covey.yaml", settings)
+		return folder(t, "main.py", code+fmt.Sprint("# ", edit), "covey.yaml", settings)
 	}
 	o.do("deploy %s", project(1, shop))
 	o.expect(true, "1 orders", "invoke shop -d 1")

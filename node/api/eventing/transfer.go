@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"math"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/go-json-experiment/json"
@@ -35,12 +34,18 @@ const (
 	parallelChunks = 6
 	// importTimeout is how long an import's body may take to arrive, on top of its transfer time.
 	importTimeout = 30 * time.Second
-	// momentFormat begins the cursor of an export that shows one moment. The last key follows.
-	momentFormat = "at%d-%d-"
 )
 
 // exportLine is a line of DynamoDB's JSON export format.
 type exportLine struct{ Item attribute.Item }
+
+// momentCursor is the cursor of an export that shows one moment. It has more members than any key, so an earlier
+// build refuses it instead of continuing at the wrong place.
+type momentCursor struct {
+	Revision uint64         `json:"revision"`
+	Left     uint64         `json:"left"`
+	After    jsontext.Value `json:"after"`
+}
 
 // exportItems serves GET …/export.
 func (s *Items) exportItems(c *rest.Request) error {
@@ -74,7 +79,8 @@ func (s *Items) exportItems(c *rest.Request) error {
 	if page.LastKey != nil {
 		out.Next = typed.PlainJSON(page.LastKey.Plain())
 		if m := query.Moment; m.Known() {
-			out.Next = fmt.Sprintf(momentFormat, m.Revision, m.Left) + out.Next
+			cursor, _ := json.Marshal(momentCursor{m.Revision, m.Left, jsontext.Value(out.Next)}) // the key is valid JSON
+			out.Next = string(cursor)
 		}
 	}
 	return c.Reply(http.StatusOK, out)
@@ -90,10 +96,10 @@ func exportQuery(c *rest.Request, t *typed.Table) (query typed.Query, err error)
 		}
 		return query, q.Err
 	}
-	var m typed.Moment
-	if _, err := fmt.Sscanf(after, momentFormat, &m.Revision, &m.Left); err == nil {
-		query.Moment = &m
-		after = strings.TrimPrefix(after, fmt.Sprintf(momentFormat, m.Revision, m.Left))
+	var cursor momentCursor
+	if json.Unmarshal([]byte(after), &cursor) == nil && cursor.After.Kind() == '{' { // no attribute of a key is an object
+		query.Moment = &typed.Moment{Revision: cursor.Revision, Left: cursor.Left}
+		after = string(cursor.After)
 	}
 	query.After, err = t.Key.ParsePlain(after)
 	return query, requestError(err)
