@@ -14,15 +14,6 @@ import (
 // backlogDivisor lowers the CPU weight of an instance that runs only a backlog, so that clients' calls come first.
 const backlogDivisor = 8
 
-// PushBack slows down a version's backlog on this node, because a function that it calls has a queue.
-func (e *Executor) PushBack(key Key) {
-	if p := (*e.pools.Load())[key]; p != nil {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.core.PushBack(time.Now())
-	}
-}
-
 // countNested adds to the number of a backlog's nested calls.
 func (p *pool) countNested(n int) {
 	p.mu.Lock()

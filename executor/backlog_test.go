@@ -354,20 +354,3 @@ func TestNestedCallsOfABacklogWaitBehindClientsAndAreNotShed(t *testing.T) {
 		wg.Wait()
 	})
 }
-
-func TestOnlyAVersionWithoutEventsPassesBackpressureOn(t *testing.T) {
-	onTwoCPUs(t, false, func(t *testing.T, r *rig) {
-		spec := testSpec(shared)
-		r.begin(t, spec, nestedRequest("slow"))
-		r.PushBack(spec.Key)
-		if !r.Load(spec.Key).HeldBack {
-			t.Errorf("with a nested call, the load is %+v", r.Load(spec.Key))
-		}
-		time.Sleep(11 * time.Second)
-		r.offer(t, spec, "slow", time.Millisecond)
-		r.PushBack(spec.Key)
-		if r.Load(spec.Key).HeldBack {
-			t.Error("a version that runs events reports that it is held back")
-		}
-	})
-}

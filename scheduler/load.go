@@ -34,12 +34,6 @@ func ShouldPrestart(l capacity.Load, cpus int) bool {
 	return needed && l.Busy < max(cpus, 1) && !l.Full
 }
 
-// ShouldPushBack reports whether a backlog should slow down, given the load of a function that it has called.
-// If the function has called itself, HeldBack is only the echo of an earlier signal.
-func ShouldPushBack(l capacity.Load, recursive bool) bool {
-	return l.HeldBack && !recursive || l.Queued > max(l.InFlight, 2)
-}
-
 // Outcome holds the measurements from one call.
 type Outcome struct {
 	// Load is the load that the node reported, or nil if it did not respond.

@@ -51,7 +51,7 @@ type Backlog struct {
 	// kernel cannot see it, as goroutines do. So this rises only by the time for which a CPU is seen idle.
 	wait time.Duration
 
-	// ceiling follows crowding and backpressure. 0 means none.
+	// ceiling follows crowding. 0 means none.
 	ceiling   float64
 	heldUntil time.Time
 
@@ -244,28 +244,12 @@ func (b *Backlog) Crowded(now time.Time, n Node) bool {
 	if running <= cpus || seconds(work) < n.Timeout/2 {
 		return false
 	}
-	if b.finished == 0 && n.CPU.spare(0) >= 0.5 && !b.HeldBack(now) { // all of them hang, as when a database is down
+	if b.finished == 0 && n.CPU.spare(0) >= 0.5 && !now.Before(b.heldUntil) { // all of them hang, as when a database is down
 		return false
 	}
-	b.lower(max(running/2, cpus), now.Add(2*n.Timeout))
+	b.ceiling = min(cmp.Or(b.ceiling, running), max(running/2, cpus))
+	b.heldUntil = now.Add(2 * n.Timeout)
 	return true
-}
-
-// PushBack lets one call fewer run than now, because a function that they call has a queue.
-func (b *Backlog) PushBack(now time.Time, running int) {
-	b.lower(max(float64(running-1), 1), now.Add(Target))
-}
-
-// HeldBack reports whether crowding or backpressure has just lowered the number of calls.
-func (b *Backlog) HeldBack(now time.Time) bool { return now.Before(b.heldUntil) }
-
-func (b *Backlog) lower(ceiling float64, until time.Time) {
-	if b.ceiling == 0 || ceiling < b.ceiling {
-		b.ceiling = ceiling
-	}
-	if until.After(b.heldUntil) {
-		b.heldUntil = until
-	}
 }
 
 // company returns how many of a backlog's calls may share an instance. proven is the most that a finished

@@ -199,16 +199,16 @@ func TestBacklogBlamesOnlyACrowdThatComputes(t *testing.T) {
 	}
 }
 
-func TestBacklogRecoversFromBackpressure(t *testing.T) {
+func TestBacklogRecoversFromCrowding(t *testing.T) {
 	t.Parallel()
 	var b Backlog
 	now := time.Unix(1000, 0)
 	n := backlogNode(false)
 	b.Room(now, n)
-	b.PushBack(now, 5)
+	b.ceiling, b.heldUntil = 4, now.Add(Target)
 	finish(&b, now, 100, time.Second, time.Millisecond)
-	if got := fill(&b, &n, &now, time.Second); got != 4 || b.HeldBack(now) {
-		t.Errorf("%d calls run, and held back is %v", got, b.HeldBack(now))
+	if got := fill(&b, &n, &now, time.Second); got != 4 {
+		t.Errorf("%d calls run, want 4", got)
 	}
 	finish(&b, now, 4, time.Second, time.Millisecond)
 	if got := fill(&b, &n, &now, time.Second); got != 6 {

@@ -65,9 +65,6 @@ func (p *Pool) CountNested(n int) {
 	}
 }
 
-// PushBack slows the backlog down, because a function that it calls has a queue.
-func (p *Pool) PushBack(now time.Time) { p.events.policy.PushBack(now, p.events.running) }
-
 // Crowded reports whether an event has failed because too many ran at once. If so, fewer run from now on.
 // The slot may have been finished.
 func (p *Pool) Crowded(now time.Time, s Slot, f Failure) bool {
@@ -190,10 +187,4 @@ func (p *Pool) company(now time.Time, in *Instance) int {
 		n = min(n, p.events.crowded)
 	}
 	return n
-}
-
-// heldBack reports whether the backlogs that call this version should slow down. A version that runs events
-// slows those down itself. If it passed the signal on, a cycle of calls would keep it alive forever.
-func (p *Pool) heldBack(now time.Time) bool {
-	return p.events.events == 0 && p.events.policy.HeldBack(now)
 }

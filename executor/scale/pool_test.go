@@ -157,7 +157,6 @@ func (d *driver) actions() map[string]func(*rapid.T) {
 			d.now = d.now.Add(duration(t))
 			d.Tick(d.now)
 		},
-		"push back": func(*rapid.T) { d.PushBack(d.now) },
 		"no memory": func(*rapid.T) { d.RefuseImpatient(errClosed) },
 		"carry out": func(t *rapid.T) {
 			d.carryOut(t, rapid.Bool().Draw(t, "may start"))
@@ -243,33 +242,28 @@ func TestUnfinishedCallsAreChargedOnlyTheirOwnMemory(t *testing.T) {
 // The only instance that may run is late to show that it has read its first event, so the second goes back to its queue.
 func TestEventsComeAgainOnceALateInstanceHasRoom(t *testing.T) {
 	t.Parallel()
-	for _, backpressure := range []bool{false, true} {
-		p := NewPool(Limits{CPUs: 2, Share: 2, Concurrency: 4, Max: 1, Queue: 10, Timeout: time.Hour})
-		now, in := time.Unix(1, 0), new(Instance)
-		p.Start(in)
-		p.Ready(now, in, Startup{Concurrency: 4, Window: 1})
-		p.Arrive(now, &Call{Class: Event})
-		p.Arrive(now, &Call{Class: Event})
-		p.Next(now)
-		if backpressure {
-			p.PushBack(now)
-		}
-		var decision Decision
-		for lag := Interval; lag < 2*period && decision.Call == nil; lag += Interval {
-			now = now.Add(Interval)
-			p.Observe(now, in, Observation{Lag: lag, Runnable: 1})
-			p.Tick(now)
-			decision, _ = p.Next(now)
-		}
-		if !errors.Is(decision.Err, ErrBacklogged) || p.Offer(now).Now != 0 {
-			t.Fatalf("the second event got %+v, and there is room for %d", decision, p.Offer(now).Now)
-		}
-		for range 2 {
-			now = now.Add(Interval)
-			p.Observe(now, in, Observation{Read: 1})
-		}
-		if room := p.Offer(now).Now; (room == 0) != backpressure {
-			t.Errorf("with backpressure %v, there is room for %d events", backpressure, room)
-		}
+	p := NewPool(Limits{CPUs: 2, Share: 2, Concurrency: 4, Max: 1, Queue: 10, Timeout: time.Hour})
+	now, in := time.Unix(1, 0), new(Instance)
+	p.Start(in)
+	p.Ready(now, in, Startup{Concurrency: 4, Window: 1})
+	p.Arrive(now, &Call{Class: Event})
+	p.Arrive(now, &Call{Class: Event})
+	p.Next(now)
+	var decision Decision
+	for lag := Interval; lag < 2*period && decision.Call == nil; lag += Interval {
+		now = now.Add(Interval)
+		p.Observe(now, in, Observation{Lag: lag, Runnable: 1})
+		p.Tick(now)
+		decision, _ = p.Next(now)
+	}
+	if !errors.Is(decision.Err, ErrBacklogged) || p.Offer(now).Now != 0 {
+		t.Fatalf("the second event got %+v, and there is room for %d", decision, p.Offer(now).Now)
+	}
+	for range 2 {
+		now = now.Add(Interval)
+		p.Observe(now, in, Observation{Read: 1})
+	}
+	if p.Offer(now).Now == 0 {
+		t.Error("there is no room for an event")
 	}
 }

@@ -42,7 +42,7 @@ func (p *Pool) Load(now time.Time) capacity.Load {
 	return capacity.Load{
 		Instances: set.ready, Starting: set.starting, InFlight: set.running, LongLived: set.longLived, Queued: p.queue.len(),
 		Free: max(set.ready*slots-set.running-p.queue.len(), open), Full: p.queue.clients.Len() >= p.overload.room(),
-		HeldBack: p.heldBack(now), Concurrency: slots, Cost: p.Cost(), Max: p.limits.Max, Queue: p.limits.Queue,
+		Concurrency: slots, Cost: p.Cost(), Max: p.limits.Max, Queue: p.limits.Queue,
 	}
 }
 

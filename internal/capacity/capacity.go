@@ -20,8 +20,6 @@ type Load struct {
 	Cost Cost
 	// Full reports that the node would refuse the next call.
 	Full bool
-	// HeldBack reports that the version's backlog has just been slowed down. A backlog that calls it should slow down too.
-	HeldBack bool
 
 	// The remaining fields are not sent to peers.
 

@@ -271,9 +271,6 @@ func (r *run) send(ctx context.Context, d scheduler.Decision) (*plugins.Result, 
 	if took >= scale.Target && errors.Is(err, executor.ErrQueueFull) {
 		r.shed = true
 	}
-	if r.call.Backlog && load != nil {
-		r.pushBack(*load)
-	}
 	out := scheduler.Outcome{Load: load, Refused: errors.Is(err, plugins.ErrNotStarted), Health: r.health(ctx, resp, err)}
 	h := new(history)
 	rec := wire.AttemptRecord{Node: string(d.Node), Reason: d.Reason.String(), Took: wire.Duration(took), Steps: h.steps[:0]}
@@ -310,15 +307,6 @@ func (r *run) send(ctx context.Context, d scheduler.Decision) (*plugins.Result, 
 	}
 	r.attempts = append(r.attempts, rec)
 	return resp, err
-}
-
-// pushBack slows down the backlog that has made a nested call, if the called function's load asks for that.
-func (r *run) pushBack(load capacity.Load) {
-	parent := callerOf(&r.call)
-	recursive := parent.App == r.call.App && parent.Function == r.call.Function
-	if scheduler.ShouldPushBack(load, recursive) {
-		r.path.cfg.Local.PushBack(parent)
-	}
 }
 
 // errNotHere refuses a call for a version that this node does not know yet, or

@@ -3,8 +3,6 @@ package invoke
 import (
 	"context"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -104,14 +102,6 @@ func (c *connection) setDrainingLocked(on bool) {
 
 // nested reports whether a running function waits for the call.
 func nested(call *plugins.Call) bool { return call.Depth > 0 && call.Synchronous() }
-
-// callerOf returns the version that has made a nested call. It runs on the call's entry node.
-func callerOf(call *plugins.Call) (key executor.Key) {
-	name, number, _ := strings.Cut(call.Caller, ":")
-	key.App, key.Function, _ = strings.Cut(name, "/")
-	key.Version, _ = strconv.ParseUint(number, 10, 64) // 0 is no version
-	return key
-}
 
 // stoppingNode returns another node that is stopping and can run the call, unless a node that stays can.
 func (r *run) stoppingNode(exclude []state.NodeID) (found state.NodeID) {

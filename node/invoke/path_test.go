@@ -51,8 +51,7 @@ type fixture struct {
 	behind   *state.View // what this node knows, if it is not the newest
 	noQuorum error
 
-	pushedBack []executor.Key
-	roomOf     executor.Key // from the latest call of Room
+	roomOf executor.Key // from the latest call of Room
 }
 
 func (w *fixture) view() *state.View {
@@ -134,9 +133,6 @@ func (w *fixture) Offer(spec *executor.Spec) prefetch.Offer {
 
 // Reserve implements Local.
 func (*fixture) Reserve(*executor.Spec) *executor.Place { return nil }
-
-// PushBack implements Local.
-func (w *fixture) PushBack(key executor.Key) { w.pushedBack = append(w.pushedBack, key) }
 
 // Warm implements Local.
 func (w *fixture) Warm(_ *executor.Spec, instances int) error {
@@ -666,15 +662,7 @@ func TestLimitersEndWithTheirAppAndFunction(t *testing.T) {
 	kept(false)
 }
 
-func TestRecursiveCallDoesNotEchoBackpressure(t *testing.T) {
-	t.Parallel()
-	held := capacity.Load{HeldBack: true}
-	if scheduler.ShouldPushBack(held, true) || !scheduler.ShouldPushBack(held, false) {
-		t.Error("only another function's HeldBack should slow a backlog down")
-	}
-}
-
-func TestNestedCallOfABacklogSlowsItDownIfItsFunctionHasAQueue(t *testing.T) {
+func TestNestedCallOfABacklogStaysMarked(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t, nil)
 	var marked []bool
@@ -682,20 +670,16 @@ func TestNestedCallOfABacklogSlowsItDownIfItsFunctionHasAQueue(t *testing.T) {
 		marked = append(marked, call.Backlog)
 		return answer("local"), nil
 	}
-	for _, step := range []struct {
-		caller string
-		queued int
-	}{{"default/batch:7", 0}, {"default/web:1", 9}, {"default/batch:7", 9}} {
-		w.load = capacity.Load{Instances: 1, Free: 1, InFlight: 2, Queued: step.queued}
+	w.load = capacity.Load{Instances: 1, Free: 1}
+	for _, caller := range []string{"default/batch:7", "default/web:1"} {
 		call := plugins.NewCall("", "default", "f", "", nil)
-		call.Depth, call.Caller = 1, step.caller
-		call.Backlog = step.caller == "default/batch:7"
+		call.Depth, call.Caller = 1, caller
+		call.Backlog = caller == "default/batch:7"
 		if _, err := w.released(w.path.Invoke(t.Context(), &call)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	want := []executor.Key{{App: "default", Function: "batch", Version: 7}}
-	if diff := cmp.Diff([]bool{true, false, true}, marked) + cmp.Diff(want, w.pushedBack); diff != "" {
+	if diff := cmp.Diff([]bool{true, false}, marked); diff != "" {
 		t.Error(diff)
 	}
 }

@@ -108,7 +108,7 @@ const (
 	loadFull
 	costSerial
 	costTrickle
-	loadHeldBack
+	loadHeldBack // reserved, because nodes of version 0.3.0 set it
 )
 
 // wholeWeight is the encoding of a capacity.Cost.Weight of 1.
@@ -156,9 +156,6 @@ func (m *report) appendFields(b []byte) []byte {
 	}
 	if load.Full {
 		flags |= loadFull
-	}
-	if load.HeldBack {
-		flags |= loadHeldBack
 	}
 	if load.Cost.Trickle {
 		flags |= costTrickle
@@ -222,7 +219,7 @@ func (m *report) parseFields(d *frame.Decoder) {
 	r.Cold = flags&replyCold != 0
 	load := capacity.Load{
 		InFlight: count(d), Queued: count(d), Free: count(d), Instances: count(d), Starting: count(d),
-		Busy: count(d), Concurrency: count(d), Full: flags&loadFull != 0, HeldBack: flags&loadHeldBack != 0,
+		Busy: count(d), Concurrency: count(d), Full: flags&loadFull != 0,
 	}
 	if flags&replyHasLoad != 0 {
 		r.Load = &load
