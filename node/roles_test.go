@@ -45,7 +45,7 @@ const openToMembers = `ControlService/Propose ControlService/ReadIndex ControlSe
 	Events/Commit Events/Lease Events/Renew Events/Read Events/Get Events/EndTurn Events/Range Events/Inspect Events/Browse Events/Cancel Events/Blobs
 	Events/CountGroup Events/Referrers Copies/Copy Blobs/Copy Blobs/Find Blobs/Get Blobs/Has Blobs/List Census Verify Applied Progress Sighting GossipKey CA
 	Status Diagnose Traffic Usage History Explain Access Outliers Logs Requests Consumers Stopping TakeOver Backfills WebSocket PassOn Preparations
-	Events/Survey Events/ListGroups Attempts Depths Open Export FunctionRoot SignServer DayKey MatchV2`
+	Events/Survey Events/ListGroups Attempts Depths Open Export FunctionRoot SignServer DayKey MatchV2 LostDatabases`
 
 // thief makes calls to a voter with the credentials of a standby.
 type thief struct {
