@@ -30,14 +30,14 @@ func (w *waitingRoom) waitAtBarrier(ln *line) {
 }
 
 // moveBarrier replaces a barrier that is gone with the next one, or 0.
-func (w *waitingRoom) moveBarrier(next uint64) {
-	w.barrier = next
-	for ln := range w.atBarrier {
+func (q *queueState) moveBarrier(next uint64) {
+	q.barrier = next
+	for ln := range q.atBarrier {
 		if ln.more {
-			w.enter(ln)
+			q.enter(ln)
 		}
 	}
-	w.atBarrier = nil
+	q.atBarrier = nil
 }
 
 // clearsBarrier reports whether the queue's barrier lets a message be delivered now.

@@ -68,7 +68,7 @@ type messageLease struct {
 	retry bool
 	// counted means that the queue's window waits for the end of its call.
 	counted bool
-	ticket  window.Ticket
+	ticket  window.QueueTicket
 }
 
 // newLease returns a lease that has neither been added nor been given an expiry.

@@ -360,10 +360,10 @@ func (l *leaseManager) grantBatch(q *queueState, first int, a *leaseRequest, n i
 			b.Deliveries = append(b.Deliveries, l.grant(q, s, b.GetVersion(), a, now))
 		}
 	}
-	l.chargeGroups(q, b)
 	if served {
 		l.placed(q.leases[head.GetSeq()], head, now)
 	}
+	l.chargeGroups(q, b)
 	slices.SortFunc(b.GetDeliveries(), func(x, y *eventspb.Delivery) int {
 		return cmp.Compare(x.GetLease().GetSeq(), y.GetLease().GetSeq())
 	})

@@ -34,7 +34,7 @@ type groupModel struct {
 	*office
 	*rand.Rand
 	calls []*modelCall // by sequence number
-	// passed counts, for each group and priority, the first attempts of its rivals since it was last served or had nothing to serve.
+	// passed counts, for each group and priority, the first attempts of its rivals with as many running calls since it was last served or had nothing to serve.
 	passed map[string]int
 	nodes  []string
 }
@@ -150,13 +150,18 @@ func (m *groupModel) replace() {
 	}
 }
 
-// deliverable returns the calls that a node may get now.
-func (m *groupModel) deliverable(node string) (found []*modelCall) {
+func (m *groupModel) runningByGroup() map[string]int {
 	running := map[string]int{}
-	blocked := map[string]bool{}
 	for _, c := range m.with("running") {
 		running[c.GetGroup()]++
 	}
+	return running
+}
+
+// deliverable returns the calls that a node may get now.
+func (m *groupModel) deliverable(node string) (found []*modelCall) {
+	running := m.runningByGroup()
+	blocked := map[string]bool{}
 	for _, c := range m.with("waiting", "running") {
 		behindKey := blocked[c.GetKey()] || blocked[c.replaceKey]
 		blocked[c.replaceKey] = c.replaceKey != ""
@@ -186,13 +191,19 @@ func (m *groupModel) leaseOne(node string) bool {
 	}
 	got := may[i]
 	rivals := map[string]bool{}
+	running := m.runningByGroup()
 	for _, c := range may {
 		if rank(c.GetPriority()) < rank(got.GetPriority()) {
 			m.Fatalf("%v went before %v", got.Message, c.Message)
 		}
-		if !c.retry && c.GetPriority() == got.GetPriority() {
-			rivals[c.GetGroup()] = true
+		if c.retry || c.GetPriority() != got.GetPriority() {
+			continue
 		}
+		more := running[c.GetGroup()] - running[got.GetGroup()]
+		if more < 0 && node == "all" { // for another node, a group may first have to read past the other version
+			m.Fatalf("%v went before %v, although the groups run %v", got.Message, c.Message, running)
+		}
+		rivals[c.GetGroup()] = more == 0
 	}
 	for _, group := range modelGroups {
 		line := fmt.Sprint(node, "/", group, "/", got.GetPriority())

@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -58,8 +59,8 @@ func TestSmallGroupGetsTheNextPlaceBesideALargeOne(t *testing.T) {
 			inOffice(t, policy, func(o *office) {
 				o.send(grouped(c.large, 3000)...)
 				held := o.expect(fmt.Sprintf("%[1]s0 %[1]s1 %[1]s2", c.large))
-				o.send(grouped(c.small, 3)...)
-				held = append(held, o.expect(fmt.Sprintf("%[2]s0 %[1]s3 %[2]s1 %[1]s4", c.large, c.small))...)
+				o.send(grouped(c.small, 5)...)
+				held = append(held, o.expect(fmt.Sprintf("%[2]s0 %[2]s1 %[2]s2 %[1]s3 %[2]s3", c.large, c.small))...)
 				var leases []*eventspb.Lease
 				for _, d := range held {
 					leases = append(leases, d.GetLease())
@@ -77,15 +78,30 @@ func TestSmallGroupGetsTheNextPlaceBesideALargeOne(t *testing.T) {
 	}
 }
 
+func TestFreePlaceGoesToTheGroupWithTheFewestRunningCalls(t *testing.T) {
+	inOffice(t, events.Policy{Serve: true}, func(o *office) {
+		o.send(slices.Concat(grouped("slow", 100), grouped("quick", 100))...)
+		held := o.expect("slow0 quick0 slow1 quick1")
+		o.finish(held[1], held[3])
+		for i := range 10 {
+			o.finish(o.expect(fmt.Sprintf("quick%d quick%d", 2*i+2, 2*i+3))...)
+		}
+		o.finish(held[0], held[2])
+		o.expect("slow2 quick22 slow3 quick23")
+	})
+}
+
 func TestStreamOfNewGroupsStarvesNoOlderOne(t *testing.T) {
 	inOffice(t, events.Policy{Serve: true}, func(o *office) {
 		o.send(grouped("big", 100)...)
 		big := 0
 		for i := range 60 {
 			o.send(grouped(fmt.Sprint("new", i, "/"), 1)...)
-			if o.next("all").GetMessage().GetGroup() == "big" {
+			d := o.next("all")
+			if d.GetMessage().GetGroup() == "big" {
 				big++
 			}
+			o.finish(d)
 		}
 		if big < 8 { // each round has one more newcomer than the one before
 			o.Errorf("the large group got %d of 60 places", big)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/window"
 )
 
 // A group that is at one of its limits takes its lines out of their rings, so it costs nothing and holds up no other.
@@ -24,7 +25,23 @@ type groupState struct {
 	wakeAt time.Time
 }
 
-func (q *queueState) hasGroupLimits() bool { return q.policy.PerGroup != events.GroupLimits{} }
+func (q *queueState) hasGroupLimits() bool {
+	return q.policy.PerGroup != events.GroupLimits{} || q.adaptive && q.window.LimitsGroups()
+}
+
+// runningIn returns the number of a group's calls in progress.
+func (q *queueState) runningIn(group uint64) int {
+	if g := q.groups[group]; g != nil {
+		return g.calls
+	}
+	return 0
+}
+
+// count adds n to the group's calls.
+func (g *groupState) count(n int) {
+	g.calls += n
+	g.queue.recount(g.id, g.calls)
+}
 
 // group returns a group's state, creating it if necessary.
 func (l *leaseManager) group(q *queueState, id uint64) *groupState {
@@ -39,7 +56,7 @@ func (l *leaseManager) group(q *queueState, id uint64) *groupState {
 	return g
 }
 
-// atLimit reports whether a group must not begin another call now. If its rate is the reason, it sets the group's timer.
+// atLimit reports whether a group must not begin another call now. If time alone may change that, it sets the group's timer.
 func (l *leaseManager) atLimit(q *queueState, id uint64, now time.Time) bool {
 	limits := q.policy.PerGroup
 	if most := limits.MaxConcurrency; most > 0 {
@@ -49,20 +66,32 @@ func (l *leaseManager) atLimit(q *queueState, id uint64, now time.Time) bool {
 			return true
 		}
 	}
-	if limits.Rate.PerSecond == 0 {
+	if limits.Rate.PerSecond > 0 {
+		g := l.group(q, id)
+		if wait := g.bucket.wait(limits.Rate, now); wait > 0 {
+			q.groupHold = hold{reason: eventspb.Hold_REASON_GROUP_RATE, limit: limits.Rate.PerSecond}
+			l.wakeGroupBy(g, now.Add(wait))
+			return true
+		}
+	}
+	if !q.adaptive {
 		return false
 	}
-	g := l.group(q, id)
-	wait := g.bucket.wait(limits.Rate, now)
-	if wait <= 0 {
+	running := q.runningIn(id)
+	limit, recheck := q.window.GroupLimit(now, q.load(), window.Group{ID: id, Running: running})
+	if running < limit {
 		return false
 	}
-	q.groupHold = hold{reason: eventspb.Hold_REASON_GROUP_RATE, limit: limits.Rate.PerSecond}
-	if at := now.Add(wait); g.wakeAt.IsZero() || at.Before(g.wakeAt.Add(-time.Millisecond)) {
+	q.groupHold = hold{reason: eventspb.Hold_REASON_WINDOW, limit: float64(max(limit, 1)), group: id}
+	l.wakeGroupBy(l.group(q, id), now.Add(recheck))
+	return true
+}
+
+func (l *leaseManager) wakeGroupBy(g *groupState, at time.Time) {
+	if g.wakeAt.IsZero() || at.Before(g.wakeAt.Add(-time.Millisecond)) {
 		g.wakeAt = at
 		heap.Push(&l.groupTimers, groupTimer{at, g})
 	}
-	return true
 }
 
 // holdBack takes one of the group's lines out of its ring.
@@ -102,7 +131,7 @@ func (l *leaseManager) chargeGroups(q *queueState, b *eventspb.Batch) {
 // beginGroupCall counts a call in a lease's group, until that lease ends.
 func (l *leaseManager) beginGroupCall(c *messageLease) {
 	c.charged = l.group(c.queue, c.group)
-	c.charged.calls++
+	c.charged.count(1)
 }
 
 // endGroupCall undoes beginGroupCall, if it was called. s is nil if it is unknown how the call has ended.
@@ -115,7 +144,7 @@ func (c *messageLease) endGroupCall(s *eventspb.Settle) {
 	if c.waits > 0 {
 		g.waiting--
 	} else {
-		g.calls--
+		g.count(-1)
 	}
 	g.resume()
 	if c.queue.policy.PerGroup.Rate.PerSecond > 0 {
@@ -135,7 +164,7 @@ func (q *queueState) forgetIdleGroups(now time.Time) {
 	}
 }
 
-// wakeGroups resumes the groups whose buckets have a token again.
+// wakeGroups resumes the groups whose timers have fired.
 func (l *leaseManager) wakeGroups(now time.Time) {
 	for len(l.groupTimers) > 0 && !l.groupTimers[0].at.After(now) {
 		g := heap.Pop(&l.groupTimers).(groupTimer).group

@@ -20,7 +20,7 @@ type waitingRoom struct {
 	// searching means that the store may have lines that intake lacks, after the line searched.
 	searching bool
 	searched  store.Line
-	// ready holds the deliverable messages whose turn has come, by priority. It has at most one for each key.
+	// ready holds the deliverable messages whose turn has come, by their claims. It has at most one for each key.
 	ready []*readyMessage
 	bytes int // total size of ready
 	// tickets is the latest line.ticket.
@@ -30,41 +30,63 @@ type waitingRoom struct {
 	yielded bool
 	// joined means that a line has entered its ring, whose turn may come before those of the ready messages.
 	joined bool
+	// recounted means that a group's number of running calls has changed since ready was sorted.
+	recounted bool
 	// barrier is the first live barrier, or 0. No cursor passes it, and atBarrier holds the lines that wait for that.
 	barrier   uint64
 	atBarrier map[*line]bool
 }
 
-func (w *waitingRoom) nextTicket() uint64 {
-	w.tickets++
-	return w.tickets
-}
-
 // enter puts a line at the back of its ring, unless it is there already or its group is at a limit.
-func (w *waitingRoom) enter(ln *line) {
-	if ln.at != nil || ln.limited {
+func (q *queueState) enter(ln *line) {
+	if ln.inRing() || ln.limited {
 		return
 	}
-	ln.toBack(w.nextTicket())
-	othersReady := len(w.ready) > 0 && store.LineOf(w.ready[len(w.ready)-1].Stored) != ln.id
-	w.joined = w.joined || ln.id != w.served || othersReady
+	q.toBack(ln)
+	othersReady := len(q.ready) > 0 && store.LineOf(q.ready[len(q.ready)-1].Stored) != ln.id
+	q.joined = q.joined || ln.id != q.served || othersReady
 }
 
 // setAside puts a message that was read into its line of a lane's rotation.
-func (w *waitingRoom) setAside(r *rotation, s *eventspb.Stored) {
+func (q *queueState) setAside(r *rotation, s *eventspb.Stored) {
 	ln := r.line(store.LineOf(s))
 	heap.Push(&ln.seqs, s.GetSeq())
-	if ln.at == nil && !ln.limited {
-		ln.toBack(w.nextTicket())
+	if !ln.inRing() && !ln.limited {
+		q.toBack(ln)
 	}
 }
 
 // readFrom makes a line read its messages after a sequence number.
-func (w *waitingRoom) readFrom(id store.Line, after uint64) {
-	ln := w.intake.line(id)
+func (q *queueState) readFrom(id store.Line, after uint64) {
+	ln := q.intake.line(id)
 	ln.cursor = after
 	ln.more = true
-	w.enter(ln)
+	q.enter(ln)
+}
+
+// recount reorders a group's lines for a new number of running calls.
+func (q *queueState) recount(group uint64, running int) {
+	q.intake.recount(group, running)
+	for _, lane := range q.lanes {
+		lane.parked.recount(group, running)
+		lane.retries.recount(group, running)
+	}
+	q.recounted = true
+}
+
+// sortReady restores the order of the ready messages after a recount.
+func (q *queueState) sortReady() {
+	if !q.recounted {
+		return
+	}
+	q.recounted = false
+	for _, r := range q.ready {
+		r.running = q.runningIn(r.GetGroupId())
+	}
+	byClaim := func(a, b *readyMessage) int { return a.claim().compare(b.claim()) }
+	if !slices.IsSortedFunc(q.ready, byClaim) {
+		slices.SortStableFunc(q.ready, byClaim)
+	}
 }
 
 // arrived records that a line has new messages.
@@ -149,15 +171,16 @@ func (q *queueState) placeAgain() {
 	}
 }
 
-// addReady makes a message ready, behind those of its priority, or before them if it is first.
+// addReady makes a message ready, behind those with its claim, or before them if it is first.
 func (l *leaseManager) addReady(q *queueState, r *readyMessage, first bool) {
 	l.locate(r)
-	behind := rank(r.GetPriority())
-	if first {
-		behind--
+	r.running = q.runningIn(r.GetGroupId())
+	passes := func(other *readyMessage) bool {
+		order := r.claim().compare(other.claim())
+		return order < 0 || order == 0 && first
 	}
 	i := len(q.ready)
-	for i > 0 && rank(q.ready[i-1].GetPriority()) > behind {
+	for i > 0 && passes(q.ready[i-1]) {
 		i--
 	}
 	q.ready = slices.Insert(q.ready, i, r)
@@ -198,7 +221,7 @@ func (q *queueState) putBack(selected func(i int, r *readyMessage) bool) {
 		ln := to.line(store.LineOf(r.Stored))
 		heap.Push(&ln.seqs, r.GetSeq())
 		if !ln.limited {
-			ln.toFront(r.ticket)
+			q.giveTicket(ln, r.ticket)
 		}
 	}
 }

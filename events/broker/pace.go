@@ -67,14 +67,15 @@ func (q *queueState) load() window.Load {
 // admits reports whether the window and the rate let a message's call begin. nodes are those that may run it.
 func (l *leaseManager) admits(q *queueState, p events.Placement, nodes []candidate, now time.Time) bool {
 	q.hold = hold{}
-	if p.Timeout > 0 {
+	q.adaptive = p.Timeout > 0
+	if q.adaptive {
 		q.timeout = p.Timeout
 		q.cpus = 0
 		for _, c := range nodes {
 			q.cpus += l.cpus(c.node)
 		}
 		if limit := q.window.Limit(now, q.load()); q.calls >= limit {
-			q.hold = hold{eventspb.Hold_REASON_WINDOW, float64(max(limit, 1)), now}
+			q.hold = hold{reason: eventspb.Hold_REASON_WINDOW, limit: float64(max(limit, 1)), at: now}
 			l.agenda.wakeBy(q, now.Add(q.window.Recheck(now, q.load())))
 			l.leaveLine(q)
 			return false
@@ -83,7 +84,7 @@ func (l *leaseManager) admits(q *queueState, p events.Placement, nodes []candida
 	if p.Rate.PerSecond > 0 {
 		b := l.bucket(q, p.Rate)
 		if wait := b.wait(p.Rate, now); wait > 0 {
-			q.hold = hold{eventspb.Hold_REASON_RATE, p.Rate.PerSecond, now}
+			q.hold = hold{reason: eventspb.Hold_REASON_RATE, limit: p.Rate.PerSecond, at: now}
 			l.joinLine(q, b, min(wait, slotsRetry), now) // the rate may be raised meanwhile
 			return false
 		}
@@ -99,11 +100,11 @@ func (l *leaseManager) cpus(node string) int {
 	return max(l.fleet.CPUs(node), 1)
 }
 
-// beginCall counts the call of a batch whose first lease is c.
-func (l *leaseManager) beginCall(c *messageLease, now time.Time) {
+// beginCall counts the call of a batch whose first lease is c. For the windows, a batch belongs to that lease's group.
+func (l *leaseManager) beginCall(c *messageLease, groupName string, now time.Time) {
 	q := c.queue
 	if c.placement.Timeout > 0 {
-		c.ticket = q.window.Begin(now, q.load())
+		c.ticket = q.window.Begin(now, q.load(), window.Group{ID: c.group, Name: groupName, Running: q.runningIn(c.group)})
 		c.countCall()
 	}
 	if r := c.placement.Rate; r.PerSecond > 0 {
@@ -148,7 +149,7 @@ func (l *leaseManager) endCall(c *messageLease, s *eventspb.Settle) {
 		call.Outcome = window.Succeeded
 	}
 	if q.timeout > 0 { // or else the lease is adopted, and this leader has placed none
-		q.window.End(l.now(), q.load(), c.ticket, call)
+		q.window.End(l.now(), q.load(), window.Group{ID: c.group, Running: q.runningIn(c.group)}, c.ticket, call)
 	}
 	c.freeCall()
 	c.counted = false
@@ -159,6 +160,8 @@ type hold struct {
 	reason eventspb.Hold_Reason
 	limit  float64
 	at     time.Time
+	// group is the ID of the group whose own window it is.
+	group uint64
 }
 
 // describeHold says why the queue's ready messages wait.
@@ -184,10 +187,27 @@ func (q *queueState) holdReason(now time.Time) *eventspb.Hold {
 	case q.policy.MaxInFlight > 0 && len(q.leases) >= q.policy.MaxInFlight:
 		return &eventspb.Hold{Reason: eventspb.Hold_REASON_MAX_IN_FLIGHT, Limit: float64(q.policy.MaxInFlight)}
 	case q.limitedLines > 0 && !q.mayHaveMessages():
-		return &eventspb.Hold{Reason: q.groupHold.reason, Limit: q.groupHold.limit}
+		h := &eventspb.Hold{Reason: q.groupHold.reason, Limit: q.groupHold.limit}
+		h.OfGroup = h.GetReason() == eventspb.Hold_REASON_WINDOW
+		return explained(h, q.window.ExplainGroup(q.groupHold.group))
 	case q.waitsFor == nil && now.Sub(q.hold.at) > 2*slotsRetry:
 		return &eventspb.Hold{}
 	}
-	base, latest := q.window.Base()
-	return &eventspb.Hold{Reason: q.hold.reason, Limit: q.hold.limit, BaseUs: base.Microseconds(), LatestUs: latest.Microseconds()}
+	return explained(&eventspb.Hold{Reason: q.hold.reason, Limit: q.hold.limit}, q.window.Explain())
+}
+
+var holdCauses = map[window.Cause]eventspb.Hold_Cause{
+	window.Starting: eventspb.Hold_CAUSE_STARTING, window.NoSlower: eventspb.Hold_CAUSE_NO_SLOWER, window.Slower: eventspb.Hold_CAUSE_SLOWER,
+	window.Failures: eventspb.Hold_CAUSE_FAILURES, window.Timeouts: eventspb.Hold_CAUSE_TIMEOUTS, window.Probing: eventspb.Hold_CAUSE_PROBING,
+}
+
+// explained adds a window's explanation to a hold, if that is the window's.
+func explained(h *eventspb.Hold, e window.Explanation) *eventspb.Hold {
+	if h.GetReason() == eventspb.Hold_REASON_WINDOW {
+		h.Cause = holdCauses[e.Cause]
+		h.Group = e.Group
+		h.BaseUs = e.Base.Microseconds()
+		h.LatestUs = e.Latest.Microseconds()
+	}
+	return h
 }

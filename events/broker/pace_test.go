@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
@@ -56,6 +58,38 @@ func TestWindowKeepsABacklogOutOfAPool(t *testing.T) {
 		}
 		if ran, _ := p.after(6 * time.Second); len(ran) != 600 || longest > 4*query {
 			p.Errorf("%d calls have begun, and the longest took %v", len(ran), longest)
+		}
+	})
+}
+
+func TestThrottledGroupGetsAWindowOfItsOwn(t *testing.T) {
+	place(t, func(p *placing) {
+		partner := rate.NewLimiter(2, 2)
+		healthy := 0
+		p.limit(func(pl *events.Placement) { pl.Timeout = 30 * time.Second }, func(d *eventspb.Delivery) (time.Duration, bool) {
+			if d.GetMessage().GetGroup() == "bolt" {
+				healthy++
+			} else if !partner.Allow() {
+				return 20 * time.Millisecond, false
+			}
+			return 2 * time.Second, true
+		})
+		p.send(grouped("acme", 2000)...)
+		p.after(25 * time.Second)
+		if h := p.held(); h.GetReason() != eventspb.Hold_REASON_WINDOW || h.GetOfGroup() || h.GetGroup() != "acme" {
+			p.Errorf("a group that is alone is held by %v", h)
+		}
+		p.send(grouped("bolt", 400)...)
+		p.after(35 * time.Second) // a plain pool needs 29 s
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if healthy < 400 {
+			p.Errorf("%d healthy calls have begun", healthy)
+		}
+		h := p.held()
+		blamesFailures := h.GetCause() == eventspb.Hold_CAUSE_FAILURES || h.GetCause() == eventspb.Hold_CAUSE_PROBING
+		if !h.GetOfGroup() || h.GetGroup() != "acme" || !blamesFailures {
+			p.Errorf("the throttled group is held by %v", h)
 		}
 	})
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/covey-dev/covey/events/store"
 )
 
-// The next message comes from the line of the highest priority that has waited longest for its turn. A turn makes
+// The next message has the highest priority, and is of the group with the fewest running calls. Equal lines take turns. A turn makes
 // one message ready, and passes those that cannot be delivered yet. See docs/adr/0140-groups-take-turns.md.
 
 const (
@@ -35,9 +35,10 @@ func (l *leaseManager) fill(q *queueState, n int, now time.Time) (early bool) {
 	if !l.findLines(q) { // the last one may have the highest priority
 		return true
 	}
+	q.sortReady()
 	q.admitNewcomers(n)
 	if q.hasGroupLimits() {
-		q.putBack(func(_ int, r *readyMessage) bool { return l.atLimit(q, r.GetGroupId(), now) })
+		l.putBackLimited(q, now)
 	}
 	if len(q.awaited) > 0 {
 		l.readyAwaited(q)
@@ -50,6 +51,19 @@ func (l *leaseManager) fill(q *queueState, n int, now time.Time) (early bool) {
 	}
 	p.readyRetries()
 	return p.budget <= 0
+}
+
+// putBackLimited returns the ready messages whose groups are at a limit to their lines.
+func (l *leaseManager) putBackLimited(q *queueState, now time.Time) {
+	var previous *readyMessage
+	limited := false
+	q.putBack(func(_ int, r *readyMessage) bool {
+		if previous == nil || r.GetGroupId() != previous.GetGroupId() {
+			limited = l.atLimit(q, r.GetGroupId(), now)
+		}
+		previous = r
+		return limited
+	})
 }
 
 // widen looks behind the ready messages, of which no node takes any now. It reports whether it has found
@@ -75,8 +89,8 @@ func (q *queueState) admitNewcomers(batch int) {
 	}
 	q.yielded = true
 	yield := func(r *rotation) {
-		if ln := r.lines[q.served]; ln != nil && ln.at != nil {
-			ln.toBack(q.nextTicket())
+		if ln := r.lines[q.served]; ln != nil && ln.inRing() {
+			q.toBack(ln)
 		}
 	}
 	yield(&q.intake)
@@ -123,10 +137,10 @@ func (p *pick) firstWithin(r *rotation) *line {
 	return ln
 }
 
-// outranks reports whether a line has a higher priority than a message of the next batch.
+// outranks reports whether a line has a stronger claim than a message of the next batch.
 func (p *pick) outranks(ln *line) bool {
 	ready := p.q.ready
-	return len(ready) > 0 && rank(ln.id.Priority) < rank(ready[min(p.n, len(ready))-1].GetPriority())
+	return len(ready) > 0 && ln.claim().compare(ready[min(p.n, len(ready))-1].claim()) < 0
 }
 
 // takeTurn reads a line's messages until one is ready. A line that uses up the budget loses its turn,
@@ -160,7 +174,7 @@ func (p *pick) takeTurn(ln *line) {
 		ln.more = more || len(messages) > 0
 		size = min(2*size, scanBatch)
 	}
-	ln.endTurn(p.q.nextTicket())
+	p.q.endTurn(ln)
 }
 
 func (q *queueState) hasParked() bool {

@@ -76,6 +76,8 @@ type readyMessage struct {
 	// from and ticket say whose turn it has used, for putBack.
 	from   *rotation
 	ticket uint64
+	// running counts its group's running calls.
+	running int
 }
 
 // waited returns the time since the message became due.
@@ -216,7 +218,7 @@ func (l *leaseManager) placed(c *messageLease, r *readyMessage, now time.Time) {
 	c.retry = isRetry(r.Stored)
 	c.queue.countBatch(c, 1)
 	c.queue.retriedLast = c.retry
-	l.beginCall(c, now)
+	l.beginCall(c, r.GetMessage().GetGroup(), now)
 	c.telling = r.GetFailedOn() == "" || r.GetFailedOn() == c.node
 	c.probe = lane.outliers.Ejected(c.node)
 	if c.probe {

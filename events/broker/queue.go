@@ -50,8 +50,9 @@ type queueState struct {
 	limitedLines int
 	groupHold    hold
 	// window limits calls, which counts the leased batches whose calls have not ended. cpus and timeout are
-	// those of the message that it was last asked about.
-	window window.Window
+	// those of the message that it was last asked about, and adaptive means that the window applied to the latest one.
+	window   window.Queue
+	adaptive bool
 	// lastWait is how long the latest leased message had been ready.
 	lastWait    time.Duration
 	neighbors   *window.Neighbors

@@ -39,7 +39,8 @@ func (p *pick) readyRetries() {
 			}
 			goesFirst := func(r *readyMessage) bool {
 				other := rank(r.GetPriority())
-				return r.Version == version && (other < own || other == own && (!turn || isRetry(r.Stored)))
+				earlierRetry := isRetry(r.Stored) && r.running <= ln.running
+				return r.Version == version && (other < own || other == own && (!turn || earlierRetry))
 			}
 			if slices.ContainsFunc(q.ready, goesFirst) {
 				break

@@ -56,7 +56,7 @@ func (l *leaseManager) countWait(c *messageLease, n int) {
 		return
 	}
 	if g := c.charged; g != nil {
-		g.calls -= n
+		g.count(-n)
 		g.waiting += n
 		g.resume()
 		l.activate(c.queue)

@@ -309,6 +309,68 @@ func (Hold_Reason) EnumDescriptor() ([]byte, []int) {
 	return file_events_eventspb_model_proto_rawDescGZIP(), []int{38, 0}
 }
 
+// Why the window's limit has last changed.
+type Hold_Cause int32
+
+const (
+	Hold_CAUSE_UNSPECIFIED Hold_Cause = 0
+	Hold_CAUSE_STARTING    Hold_Cause = 1
+	Hold_CAUSE_NO_SLOWER   Hold_Cause = 2
+	Hold_CAUSE_SLOWER      Hold_Cause = 3
+	Hold_CAUSE_FAILURES    Hold_Cause = 4
+	Hold_CAUSE_TIMEOUTS    Hold_Cause = 5
+	Hold_CAUSE_PROBING     Hold_Cause = 6
+)
+
+// Enum value maps for Hold_Cause.
+var (
+	Hold_Cause_name = map[int32]string{
+		0: "CAUSE_UNSPECIFIED",
+		1: "CAUSE_STARTING",
+		2: "CAUSE_NO_SLOWER",
+		3: "CAUSE_SLOWER",
+		4: "CAUSE_FAILURES",
+		5: "CAUSE_TIMEOUTS",
+		6: "CAUSE_PROBING",
+	}
+	Hold_Cause_value = map[string]int32{
+		"CAUSE_UNSPECIFIED": 0,
+		"CAUSE_STARTING":    1,
+		"CAUSE_NO_SLOWER":   2,
+		"CAUSE_SLOWER":      3,
+		"CAUSE_FAILURES":    4,
+		"CAUSE_TIMEOUTS":    5,
+		"CAUSE_PROBING":     6,
+	}
+)
+
+func (x Hold_Cause) Enum() *Hold_Cause {
+	p := new(Hold_Cause)
+	*p = x
+	return p
+}
+
+func (x Hold_Cause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Hold_Cause) Descriptor() protoreflect.EnumDescriptor {
+	return file_events_eventspb_model_proto_enumTypes[5].Descriptor()
+}
+
+func (Hold_Cause) Type() protoreflect.EnumType {
+	return &file_events_eventspb_model_proto_enumTypes[5]
+}
+
+func (x Hold_Cause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Hold_Cause.Descriptor instead.
+func (Hold_Cause) EnumDescriptor() ([]byte, []int) {
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{38, 1}
+}
+
 // Message is one event.
 type Message struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3870,7 +3932,11 @@ type Hold struct {
 	// For how long the queue's calls have only timed out, or 0.
 	HangingMs int64 `protobuf:"varint,5,opt,name=hanging_ms,json=hangingMs,proto3" json:"hanging_ms,omitempty"`
 	// For how long the next messages, or the latest leased one, have been ready.
-	WaitingMs     int64 `protobuf:"varint,6,opt,name=waiting_ms,json=waitingMs,proto3" json:"waiting_ms,omitempty"`
+	WaitingMs int64      `protobuf:"varint,6,opt,name=waiting_ms,json=waitingMs,proto3" json:"waiting_ms,omitempty"`
+	Cause     Hold_Cause `protobuf:"varint,7,opt,name=cause,proto3,enum=covey.events.v1.Hold_Cause" json:"cause,omitempty"`
+	// The group whose calls have caused that, if one has. of_group means that the window is that group's own.
+	Group         string `protobuf:"bytes,8,opt,name=group,proto3" json:"group,omitempty"`
+	OfGroup       bool   `protobuf:"varint,9,opt,name=of_group,json=ofGroup,proto3" json:"of_group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3945,6 +4011,27 @@ func (x *Hold) GetWaitingMs() int64 {
 		return x.WaitingMs
 	}
 	return 0
+}
+
+func (x *Hold) GetCause() Hold_Cause {
+	if x != nil {
+		return x.Cause
+	}
+	return Hold_CAUSE_UNSPECIFIED
+}
+
+func (x *Hold) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *Hold) GetOfGroup() bool {
+	if x != nil {
+		return x.OfGroup
+	}
+	return false
 }
 
 // Failing describes the messages that wait for a retry after events.FailingAfter attempts or more.
@@ -4711,7 +4798,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\bupcoming\x18\xf4\x03 \x01(\x04R\bupcoming\x12)\n" +
 	"\x04hold\x18\t \x01(\v2\x15.covey.events.v1.HoldR\x04hold\x122\n" +
 	"\afailing\x18\n" +
-	" \x01(\v2\x18.covey.events.v1.FailingR\afailing\"\xef\x02\n" +
+	" \x01(\v2\x18.covey.events.v1.FailingR\afailing\"\xea\x04\n" +
 	"\x04Hold\x124\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x1c.covey.events.v1.Hold.ReasonR\x06reason\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x01R\x05limit\x12\x17\n" +
@@ -4720,7 +4807,10 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\n" +
 	"hanging_ms\x18\x05 \x01(\x03R\thangingMs\x12\x1d\n" +
 	"\n" +
-	"waiting_ms\x18\x06 \x01(\x03R\twaitingMs\"\xa6\x01\n" +
+	"waiting_ms\x18\x06 \x01(\x03R\twaitingMs\x121\n" +
+	"\x05cause\x18\a \x01(\x0e2\x1b.covey.events.v1.Hold.CauseR\x05cause\x12\x14\n" +
+	"\x05group\x18\b \x01(\tR\x05group\x12\x19\n" +
+	"\bof_group\x18\t \x01(\bR\aofGroup\"\xa6\x01\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rREASON_PAUSED\x10\x01\x12\x18\n" +
@@ -4729,7 +4819,15 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\rREASON_WINDOW\x10\x04\x12\x1c\n" +
 	"\x18REASON_GROUP_CONCURRENCY\x10\n" +
 	"\x12\x15\n" +
-	"\x11REASON_GROUP_RATE\x10\v\"\x93\x01\n" +
+	"\x11REASON_GROUP_RATE\x10\v\"\x94\x01\n" +
+	"\x05Cause\x12\x15\n" +
+	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x12\n" +
+	"\x0eCAUSE_STARTING\x10\x01\x12\x13\n" +
+	"\x0fCAUSE_NO_SLOWER\x10\x02\x12\x10\n" +
+	"\fCAUSE_SLOWER\x10\x03\x12\x12\n" +
+	"\x0eCAUSE_FAILURES\x10\x04\x12\x12\n" +
+	"\x0eCAUSE_TIMEOUTS\x10\x05\x12\x11\n" +
+	"\rCAUSE_PROBING\x10\x06\"\x93\x01\n" +
 	"\aFailing\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1a\n" +
@@ -4808,7 +4906,7 @@ func file_events_eventspb_model_proto_rawDescGZIP() []byte {
 	return file_events_eventspb_model_proto_rawDescData
 }
 
-var file_events_eventspb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
+var file_events_eventspb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
 var file_events_eventspb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
 var file_events_eventspb_model_proto_goTypes = []any{
 	(Priority)(0),       // 0: covey.events.v1.Priority
@@ -4816,112 +4914,114 @@ var file_events_eventspb_model_proto_goTypes = []any{
 	(Ending)(0),         // 2: covey.events.v1.Ending
 	(State)(0),          // 3: covey.events.v1.State
 	(Hold_Reason)(0),    // 4: covey.events.v1.Hold.Reason
-	(*Message)(nil),     // 5: covey.events.v1.Message
-	(*ObjectName)(nil),  // 6: covey.events.v1.ObjectName
-	(*KafkaRecord)(nil), // 7: covey.events.v1.KafkaRecord
-	(*KafkaHeader)(nil), // 8: covey.events.v1.KafkaHeader
-	(*Append)(nil),      // 9: covey.events.v1.Append
-	(*Replace)(nil),     // 10: covey.events.v1.Replace
-	(*Mark)(nil),        // 11: covey.events.v1.Mark
-	(*Receipt)(nil),     // 12: covey.events.v1.Receipt
-	(*Lease)(nil),       // 13: covey.events.v1.Lease
-	(*Settle)(nil),      // 14: covey.events.v1.Settle
-	(*Delivery)(nil),    // 15: covey.events.v1.Delivery
-	(*Batch)(nil),       // 16: covey.events.v1.Batch
-	(*Record)(nil),      // 17: covey.events.v1.Record
-	(*Item)(nil),        // 18: covey.events.v1.Item
-	(*Removed)(nil),     // 19: covey.events.v1.Removed
-	(*Condition)(nil),   // 20: covey.events.v1.Condition
-	(*Put)(nil),         // 21: covey.events.v1.Put
-	(*Timer)(nil),       // 22: covey.events.v1.Timer
-	(*Delete)(nil),      // 23: covey.events.v1.Delete
-	(*Change)(nil),      // 24: covey.events.v1.Change
-	(*Subscribe)(nil),   // 25: covey.events.v1.Subscribe
-	(*Unsubscribe)(nil), // 26: covey.events.v1.Unsubscribe
-	(*Purge)(nil),       // 27: covey.events.v1.Purge
-	(*Redrive)(nil),     // 28: covey.events.v1.Redrive
-	(*Span)(nil),        // 29: covey.events.v1.Span
-	(*Feed)(nil),        // 30: covey.events.v1.Feed
-	(*Trim)(nil),        // 31: covey.events.v1.Trim
-	(*Drop)(nil),        // 32: covey.events.v1.Drop
-	(*Forget)(nil),      // 33: covey.events.v1.Forget
-	(*Referrer)(nil),    // 34: covey.events.v1.Referrer
-	(*Txn)(nil),         // 35: covey.events.v1.Txn
-	(*Bounds)(nil),      // 36: covey.events.v1.Bounds
-	(*Outcome)(nil),     // 37: covey.events.v1.Outcome
-	(*Arrival)(nil),     // 38: covey.events.v1.Arrival
-	(*Replaced)(nil),    // 39: covey.events.v1.Replaced
-	(*GroupInfo)(nil),   // 40: covey.events.v1.GroupInfo
-	(*Unblocked)(nil),   // 41: covey.events.v1.Unblocked
-	(*QueueInfo)(nil),   // 42: covey.events.v1.QueueInfo
-	(*Hold)(nil),        // 43: covey.events.v1.Hold
-	(*Failing)(nil),     // 44: covey.events.v1.Failing
-	(*StreamInfo)(nil),  // 45: covey.events.v1.StreamInfo
-	(*Cursor)(nil),      // 46: covey.events.v1.Cursor
-	(*Stored)(nil),      // 47: covey.events.v1.Stored
-	nil,                 // 48: covey.events.v1.Message.AttributesEntry
-	nil,                 // 49: covey.events.v1.Txn.CauseEntry
-	(*Piece)(nil),       // 50: covey.events.v1.Piece
+	(Hold_Cause)(0),     // 5: covey.events.v1.Hold.Cause
+	(*Message)(nil),     // 6: covey.events.v1.Message
+	(*ObjectName)(nil),  // 7: covey.events.v1.ObjectName
+	(*KafkaRecord)(nil), // 8: covey.events.v1.KafkaRecord
+	(*KafkaHeader)(nil), // 9: covey.events.v1.KafkaHeader
+	(*Append)(nil),      // 10: covey.events.v1.Append
+	(*Replace)(nil),     // 11: covey.events.v1.Replace
+	(*Mark)(nil),        // 12: covey.events.v1.Mark
+	(*Receipt)(nil),     // 13: covey.events.v1.Receipt
+	(*Lease)(nil),       // 14: covey.events.v1.Lease
+	(*Settle)(nil),      // 15: covey.events.v1.Settle
+	(*Delivery)(nil),    // 16: covey.events.v1.Delivery
+	(*Batch)(nil),       // 17: covey.events.v1.Batch
+	(*Record)(nil),      // 18: covey.events.v1.Record
+	(*Item)(nil),        // 19: covey.events.v1.Item
+	(*Removed)(nil),     // 20: covey.events.v1.Removed
+	(*Condition)(nil),   // 21: covey.events.v1.Condition
+	(*Put)(nil),         // 22: covey.events.v1.Put
+	(*Timer)(nil),       // 23: covey.events.v1.Timer
+	(*Delete)(nil),      // 24: covey.events.v1.Delete
+	(*Change)(nil),      // 25: covey.events.v1.Change
+	(*Subscribe)(nil),   // 26: covey.events.v1.Subscribe
+	(*Unsubscribe)(nil), // 27: covey.events.v1.Unsubscribe
+	(*Purge)(nil),       // 28: covey.events.v1.Purge
+	(*Redrive)(nil),     // 29: covey.events.v1.Redrive
+	(*Span)(nil),        // 30: covey.events.v1.Span
+	(*Feed)(nil),        // 31: covey.events.v1.Feed
+	(*Trim)(nil),        // 32: covey.events.v1.Trim
+	(*Drop)(nil),        // 33: covey.events.v1.Drop
+	(*Forget)(nil),      // 34: covey.events.v1.Forget
+	(*Referrer)(nil),    // 35: covey.events.v1.Referrer
+	(*Txn)(nil),         // 36: covey.events.v1.Txn
+	(*Bounds)(nil),      // 37: covey.events.v1.Bounds
+	(*Outcome)(nil),     // 38: covey.events.v1.Outcome
+	(*Arrival)(nil),     // 39: covey.events.v1.Arrival
+	(*Replaced)(nil),    // 40: covey.events.v1.Replaced
+	(*GroupInfo)(nil),   // 41: covey.events.v1.GroupInfo
+	(*Unblocked)(nil),   // 42: covey.events.v1.Unblocked
+	(*QueueInfo)(nil),   // 43: covey.events.v1.QueueInfo
+	(*Hold)(nil),        // 44: covey.events.v1.Hold
+	(*Failing)(nil),     // 45: covey.events.v1.Failing
+	(*StreamInfo)(nil),  // 46: covey.events.v1.StreamInfo
+	(*Cursor)(nil),      // 47: covey.events.v1.Cursor
+	(*Stored)(nil),      // 48: covey.events.v1.Stored
+	nil,                 // 49: covey.events.v1.Message.AttributesEntry
+	nil,                 // 50: covey.events.v1.Txn.CauseEntry
+	(*Piece)(nil),       // 51: covey.events.v1.Piece
 }
 var file_events_eventspb_model_proto_depIdxs = []int32{
-	48, // 0: covey.events.v1.Message.attributes:type_name -> covey.events.v1.Message.AttributesEntry
+	49, // 0: covey.events.v1.Message.attributes:type_name -> covey.events.v1.Message.AttributesEntry
 	0,  // 1: covey.events.v1.Message.priority:type_name -> covey.events.v1.Priority
-	7,  // 2: covey.events.v1.Message.kafka:type_name -> covey.events.v1.KafkaRecord
-	50, // 3: covey.events.v1.Message.pieces:type_name -> covey.events.v1.Piece
-	6,  // 4: covey.events.v1.Message.input:type_name -> covey.events.v1.ObjectName
-	6,  // 5: covey.events.v1.Message.output:type_name -> covey.events.v1.ObjectName
-	8,  // 6: covey.events.v1.KafkaRecord.headers:type_name -> covey.events.v1.KafkaHeader
-	10, // 7: covey.events.v1.Append.replace:type_name -> covey.events.v1.Replace
-	21, // 8: covey.events.v1.Replace.result:type_name -> covey.events.v1.Put
-	21, // 9: covey.events.v1.Mark.result:type_name -> covey.events.v1.Put
-	13, // 10: covey.events.v1.Settle.lease:type_name -> covey.events.v1.Lease
+	8,  // 2: covey.events.v1.Message.kafka:type_name -> covey.events.v1.KafkaRecord
+	51, // 3: covey.events.v1.Message.pieces:type_name -> covey.events.v1.Piece
+	7,  // 4: covey.events.v1.Message.input:type_name -> covey.events.v1.ObjectName
+	7,  // 5: covey.events.v1.Message.output:type_name -> covey.events.v1.ObjectName
+	9,  // 6: covey.events.v1.KafkaRecord.headers:type_name -> covey.events.v1.KafkaHeader
+	11, // 7: covey.events.v1.Append.replace:type_name -> covey.events.v1.Replace
+	22, // 8: covey.events.v1.Replace.result:type_name -> covey.events.v1.Put
+	22, // 9: covey.events.v1.Mark.result:type_name -> covey.events.v1.Put
+	14, // 10: covey.events.v1.Settle.lease:type_name -> covey.events.v1.Lease
 	1,  // 11: covey.events.v1.Settle.verdict:type_name -> covey.events.v1.Verdict
 	2,  // 12: covey.events.v1.Settle.ending:type_name -> covey.events.v1.Ending
-	13, // 13: covey.events.v1.Delivery.lease:type_name -> covey.events.v1.Lease
-	5,  // 14: covey.events.v1.Delivery.message:type_name -> covey.events.v1.Message
-	15, // 15: covey.events.v1.Batch.deliveries:type_name -> covey.events.v1.Delivery
-	5,  // 16: covey.events.v1.Record.message:type_name -> covey.events.v1.Message
-	19, // 17: covey.events.v1.Item.removed:type_name -> covey.events.v1.Removed
+	14, // 13: covey.events.v1.Delivery.lease:type_name -> covey.events.v1.Lease
+	6,  // 14: covey.events.v1.Delivery.message:type_name -> covey.events.v1.Message
+	16, // 15: covey.events.v1.Batch.deliveries:type_name -> covey.events.v1.Delivery
+	6,  // 16: covey.events.v1.Record.message:type_name -> covey.events.v1.Message
+	20, // 17: covey.events.v1.Item.removed:type_name -> covey.events.v1.Removed
 	0,  // 18: covey.events.v1.Removed.priority:type_name -> covey.events.v1.Priority
-	22, // 19: covey.events.v1.Put.timer:type_name -> covey.events.v1.Timer
-	18, // 20: covey.events.v1.Change.old:type_name -> covey.events.v1.Item
-	18, // 21: covey.events.v1.Change.new:type_name -> covey.events.v1.Item
-	21, // 22: covey.events.v1.Purge.result:type_name -> covey.events.v1.Put
-	29, // 23: covey.events.v1.Redrive.span:type_name -> covey.events.v1.Span
-	20, // 24: covey.events.v1.Txn.conditions:type_name -> covey.events.v1.Condition
-	14, // 25: covey.events.v1.Txn.settles:type_name -> covey.events.v1.Settle
-	21, // 26: covey.events.v1.Txn.puts:type_name -> covey.events.v1.Put
-	23, // 27: covey.events.v1.Txn.deletes:type_name -> covey.events.v1.Delete
-	9,  // 28: covey.events.v1.Txn.appends:type_name -> covey.events.v1.Append
-	25, // 29: covey.events.v1.Txn.subscribes:type_name -> covey.events.v1.Subscribe
-	26, // 30: covey.events.v1.Txn.unsubscribes:type_name -> covey.events.v1.Unsubscribe
-	27, // 31: covey.events.v1.Txn.purges:type_name -> covey.events.v1.Purge
-	28, // 32: covey.events.v1.Txn.redrives:type_name -> covey.events.v1.Redrive
-	32, // 33: covey.events.v1.Txn.drops:type_name -> covey.events.v1.Drop
-	33, // 34: covey.events.v1.Txn.forgets:type_name -> covey.events.v1.Forget
-	30, // 35: covey.events.v1.Txn.feeds:type_name -> covey.events.v1.Feed
-	31, // 36: covey.events.v1.Txn.trims:type_name -> covey.events.v1.Trim
-	49, // 37: covey.events.v1.Txn.cause:type_name -> covey.events.v1.Txn.CauseEntry
-	36, // 38: covey.events.v1.Txn.bounds:type_name -> covey.events.v1.Bounds
-	12, // 39: covey.events.v1.Outcome.receipts:type_name -> covey.events.v1.Receipt
-	41, // 40: covey.events.v1.Outcome.unblocked:type_name -> covey.events.v1.Unblocked
-	38, // 41: covey.events.v1.Outcome.arrivals:type_name -> covey.events.v1.Arrival
-	39, // 42: covey.events.v1.Outcome.replaced:type_name -> covey.events.v1.Replaced
-	39, // 43: covey.events.v1.Outcome.marked:type_name -> covey.events.v1.Replaced
+	23, // 19: covey.events.v1.Put.timer:type_name -> covey.events.v1.Timer
+	19, // 20: covey.events.v1.Change.old:type_name -> covey.events.v1.Item
+	19, // 21: covey.events.v1.Change.new:type_name -> covey.events.v1.Item
+	22, // 22: covey.events.v1.Purge.result:type_name -> covey.events.v1.Put
+	30, // 23: covey.events.v1.Redrive.span:type_name -> covey.events.v1.Span
+	21, // 24: covey.events.v1.Txn.conditions:type_name -> covey.events.v1.Condition
+	15, // 25: covey.events.v1.Txn.settles:type_name -> covey.events.v1.Settle
+	22, // 26: covey.events.v1.Txn.puts:type_name -> covey.events.v1.Put
+	24, // 27: covey.events.v1.Txn.deletes:type_name -> covey.events.v1.Delete
+	10, // 28: covey.events.v1.Txn.appends:type_name -> covey.events.v1.Append
+	26, // 29: covey.events.v1.Txn.subscribes:type_name -> covey.events.v1.Subscribe
+	27, // 30: covey.events.v1.Txn.unsubscribes:type_name -> covey.events.v1.Unsubscribe
+	28, // 31: covey.events.v1.Txn.purges:type_name -> covey.events.v1.Purge
+	29, // 32: covey.events.v1.Txn.redrives:type_name -> covey.events.v1.Redrive
+	33, // 33: covey.events.v1.Txn.drops:type_name -> covey.events.v1.Drop
+	34, // 34: covey.events.v1.Txn.forgets:type_name -> covey.events.v1.Forget
+	31, // 35: covey.events.v1.Txn.feeds:type_name -> covey.events.v1.Feed
+	32, // 36: covey.events.v1.Txn.trims:type_name -> covey.events.v1.Trim
+	50, // 37: covey.events.v1.Txn.cause:type_name -> covey.events.v1.Txn.CauseEntry
+	37, // 38: covey.events.v1.Txn.bounds:type_name -> covey.events.v1.Bounds
+	13, // 39: covey.events.v1.Outcome.receipts:type_name -> covey.events.v1.Receipt
+	42, // 40: covey.events.v1.Outcome.unblocked:type_name -> covey.events.v1.Unblocked
+	39, // 41: covey.events.v1.Outcome.arrivals:type_name -> covey.events.v1.Arrival
+	40, // 42: covey.events.v1.Outcome.replaced:type_name -> covey.events.v1.Replaced
+	40, // 43: covey.events.v1.Outcome.marked:type_name -> covey.events.v1.Replaced
 	0,  // 44: covey.events.v1.Arrival.priority:type_name -> covey.events.v1.Priority
-	43, // 45: covey.events.v1.QueueInfo.hold:type_name -> covey.events.v1.Hold
-	44, // 46: covey.events.v1.QueueInfo.failing:type_name -> covey.events.v1.Failing
+	44, // 45: covey.events.v1.QueueInfo.hold:type_name -> covey.events.v1.Hold
+	45, // 46: covey.events.v1.QueueInfo.failing:type_name -> covey.events.v1.Failing
 	4,  // 47: covey.events.v1.Hold.reason:type_name -> covey.events.v1.Hold.Reason
-	46, // 48: covey.events.v1.StreamInfo.cursors:type_name -> covey.events.v1.Cursor
-	3,  // 49: covey.events.v1.Stored.state:type_name -> covey.events.v1.State
-	5,  // 50: covey.events.v1.Stored.message:type_name -> covey.events.v1.Message
-	0,  // 51: covey.events.v1.Stored.priority:type_name -> covey.events.v1.Priority
-	11, // 52: covey.events.v1.Stored.mark:type_name -> covey.events.v1.Mark
-	53, // [53:53] is the sub-list for method output_type
-	53, // [53:53] is the sub-list for method input_type
-	53, // [53:53] is the sub-list for extension type_name
-	53, // [53:53] is the sub-list for extension extendee
-	0,  // [0:53] is the sub-list for field type_name
+	5,  // 48: covey.events.v1.Hold.cause:type_name -> covey.events.v1.Hold.Cause
+	47, // 49: covey.events.v1.StreamInfo.cursors:type_name -> covey.events.v1.Cursor
+	3,  // 50: covey.events.v1.Stored.state:type_name -> covey.events.v1.State
+	6,  // 51: covey.events.v1.Stored.message:type_name -> covey.events.v1.Message
+	0,  // 52: covey.events.v1.Stored.priority:type_name -> covey.events.v1.Priority
+	12, // 53: covey.events.v1.Stored.mark:type_name -> covey.events.v1.Mark
+	54, // [54:54] is the sub-list for method output_type
+	54, // [54:54] is the sub-list for method input_type
+	54, // [54:54] is the sub-list for extension type_name
+	54, // [54:54] is the sub-list for extension extendee
+	0,  // [0:54] is the sub-list for field type_name
 }
 
 func init() { file_events_eventspb_model_proto_init() }
@@ -4947,7 +5047,7 @@ func file_events_eventspb_model_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_events_eventspb_model_proto_rawDesc), len(file_events_eventspb_model_proto_rawDesc)),
-			NumEnums:      5,
+			NumEnums:      6,
 			NumMessages:   45,
 			NumExtensions: 0,
 			NumServices:   0,

@@ -13,8 +13,6 @@ import (
 type Neighbors struct {
 	// scales has an entry for each power of two of milliseconds.
 	scales [65][signals]board
-	// refusals names windows that a full pool refuses. It has no scale, because a queue whose calls are all refused knows no duration.
-	refusals board
 }
 
 // news is what a window hears from its neighbors. The zero value means that there is none.

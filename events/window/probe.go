@@ -16,8 +16,8 @@ const (
 	firstDepth = 0.45
 	// joinDepth is for a window with a tested base that only joins a probe. It is just enough to drain a line.
 	joinDepth = 0.8
-	// heldDepth is for a window that has its result, and waits for its neighbors.
-	heldDepth = 0.75
+	// joinAbove is the slowdown above which a window joins a neighbor's probe. Quicker calls keep no line in a pool.
+	joinAbove = 1.2
 	// deepest is the least part of its size that a window keeps at first.
 	deepest = 0.15
 	// A window doubts its base once it has shrunk or grown by this factor without getting out of the crowd.
@@ -25,42 +25,34 @@ const (
 	// Regular probes are a power of two of milliseconds apart, and at least probeEvery times a call's duration.
 	// They begin at the same times of the clock in all windows, including those that cannot see each other.
 	probeEvery = 56
-	// A window that has its result stays small for up to this many rounds while its neighbors have none.
-	mostHeld = 2
 )
 
 // prober decides when a window probes. The zero value has seen no round.
 type prober struct {
 	// running is nil between probes.
 	running *probe
-	// tested means that a probe has measured the base. Until then, first is the size at
-	// which a round has, and late means that a neighbor may have kept a line meanwhile.
-	tested, late bool
-	first        float64
+	// tested means that a probe has measured the base. Until then, first is the size at which a round has.
+	tested bool
+	first  float64
 	// largest is the largest size that the window has kept since the last probe, and calm the latest that has followed a round without a crowd.
 	largest, calm float64
-	// helped means that calls were better during the last probe.
-	helped bool
+	// foundBottleneck means that calls were better during the last probe.
+	foundBottleneck bool
 	// due is when the next regular probe begins, or zero. ended is when the last probe ended.
 	due, ended time.Time
-	// rest is until when the window joins no probe, so that many neighbors cannot keep it small.
-	rest time.Time
 }
 
 // probe is one such experiment.
 type probe struct {
 	// own means that this window has begun it, and that the others in the pool take part. Only that may raise the base.
-	own           bool
-	began, shrank time.Time
+	own    bool
+	shrank time.Time
 	// before is the round before the probe, and known the base then. previous is the round before the window last shrank.
 	before, previous result
 	known            tally
 	// drained is the size at which the pool has no line if that base is right.
 	drained float64
-	// found sums up the calls at the present size, and held counts their rounds.
-	found tally
-	held  int
-	// measuring means that the neighbors should stay small.
+	// measuring means that the neighbors should join it.
 	measuring bool
 }
 
@@ -69,7 +61,6 @@ func (p *prober) doubts(now time.Time, s *search, size float64, others news) boo
 	r := s.last
 	if p.largest == 0 {
 		p.first = r.peak
-		p.late = others.line()
 	}
 	p.largest = max(p.largest, min(size, r.peak))
 	if s.slowdown < steady {
@@ -98,16 +89,13 @@ func (p *prober) schedule(now time.Time, r result) {
 
 func (p *prober) isDue(now time.Time) bool { return !p.due.IsZero() && !now.Before(p.due) }
 
-// mayJoin reports whether the window would join a neighbor's probe. One whose calls are not slow keeps no line in a pool.
-func (p *prober) mayJoin(now time.Time, s *search) bool {
-	return s.slowdown > 1.2 && !now.Before(p.rest)
-}
-
 // begin starts a probe after the search's last round, and returns its size.
 func (p *prober) begin(now time.Time, s *search, own bool) float64 {
 	r := s.last
-	p.running = &probe{own: own, measuring: own, began: now, shrank: now, before: r, previous: r, known: s.base}
-	p.due = time.Time{}
+	p.running = &probe{own: own, measuring: own, shrank: now, before: r, previous: r, known: s.base}
+	if own {
+		p.due = time.Time{}
+	}
 	c := r.against(s.base)
 	if c.atLeast(0) < slow { // its first calls were no crowd by themselves
 		p.first = 0
@@ -125,60 +113,46 @@ func (p *prober) begin(now time.Time, s *search, own bool) float64 {
 }
 
 // next takes the search's last round, which belongs to the running probe, and returns the next size.
-func (p *prober) next(now time.Time, s *search, others news) float64 {
+func (p *prober) next(now time.Time, s *search) float64 {
 	r, e := s.last, p.running
-	e.found = improved(e.found, r.tally, 2)
-	quicker := e.previous.against(e.found).atLeast(1) > 1.15
-	baseTooHigh := compare(e.found, e.known, 0).slower.atMost(1) < 0.95 || r.peak < p.first
-	// In the first round, the neighbors' slowdown is still that from before the probe.
-	blamed := p.late && others.slowdown > crowded && e.held > 0
-	stillCrowded := blamed || compare(e.found, e.known, r.excused).atLeast(1) > crowded
+	quicker := e.previous.against(r.tally).atLeast(1) > 1.15
+	baseTooHigh := compare(r.tally, e.known, 0).slower.atMost(1) < 0.95 || r.peak < p.first
+	stillCrowded := r.against(e.known).atLeast(1) > crowded
 	mayHaveLine := baseTooHigh || stillCrowded || r.peak > e.drained+0.5
 	e.measuring = quicker && r.peak > 2 && mayHaveLine
-	if e.measuring {
-		e.previous = r
-		e.shrank = now
-		e.found = tally{}
-		e.held = 0
-		return r.peak / 2
+	if !e.measuring {
+		return p.conclude(now, s)
 	}
-	e.held++
-	if unfinished := !others.probed.IsZero() || others.slowdown > 0; unfinished && e.held <= mostHeld {
-		return max(r.peak, min(e.drained, e.before.peak*heldDepth/e.before.against(e.found).atLeast(0)))
-	}
-	return p.conclude(now, s)
+	e.previous = r
+	e.shrank = now
+	return r.peak / 2
 }
 
 // conclude ends the probe, corrects the base, and returns the size to go on with.
 func (p *prober) conclude(now time.Time, s *search) float64 {
-	e := p.running
-	if compare(e.found, s.base, 0).atLeast(1) > 1 && compare(e.found, s.last.tally, 0).atLeast(1) > 1 { // a neighbor's line has drained late
-		e.found = s.last.tally
-	}
-	helped := e.before.against(e.found).atLeast(1) > steady
+	e, found := p.running, s.last.tally
+	foundBottleneck := e.before.against(found).atLeast(1) > steady
 	size := e.before.peak
 	tested := true
-	switch worse := compare(e.found, s.base, s.last.excused).atLeast(1); {
+	switch worse := s.last.against(s.base).atLeast(1); {
 	case worse > 1 && e.own:
-		s.base = e.found
-		if !helped {
+		s.base = found
+		if !foundBottleneck {
 			size = max(size, p.largest)
 			tested = false // a queue that cannot be seen may have kept the pool full
 		}
-	case worse == 1 && compare(e.found, s.base, 0).slower.atMost(0.3) < 1:
-		s.base = e.found
+	case worse == 1 && compare(found, s.base, 0).slower.atMost(0.3) < 1:
+		s.base = found
 	case !e.own:
-		s.base = improved(s.base, e.found, 2.5)
+		s.base = improved(s.base, found, 2.5)
 	}
 	s.gain = 0
-	if !helped {
+	if !foundBottleneck {
 		s.gain = tolerance
 		s.refused = false
+		s.bottleneck = s.bottleneck && p.foundBottleneck // a window that fits its pool well gains little from one probe
 	}
 	size = max(size*min(s.room(e.before.against(s.base)), 1), s.last.peak)
-	*p = prober{tested: tested, largest: size, calm: size, helped: helped, ended: now}
-	if !e.own && s.slowdown < slow {
-		p.rest = now.Add(2 * now.Sub(e.began))
-	}
+	*p = prober{tested: tested, largest: size, calm: size, foundBottleneck: foundBottleneck, due: p.due, ended: now}
 	return size
 }

@@ -19,17 +19,8 @@ const (
 	longRound = 2.5
 )
 
-// accuracy is the standard error that a sample aims at, as a part of its mean, and how many calls for each place it may take for that.
-type accuracy struct{ err, callsPerPlace float64 }
-
-// rough is enough to go on growing. Sizes near a pool's own, and a base, need fine.
-func rough() accuracy { return accuracy{0.3, 3} }
-func fine() accuracy  { return accuracy{0.18, 6} }
-
-// calls returns the size of a sample of calls with this spread.
-func (a accuracy) calls(spread, places float64) float64 {
-	return min(spread/(a.err*a.err), a.callsPerPlace*places)
-}
+// sampleSize returns how many calls with this spread give their mean with a standard error of 30 %, up to three for each place.
+func sampleSize(spread, places float64) float64 { return min(spread/(0.3*0.3), 3*places) }
 
 // round measures calls under one limit. Its sample is the first calls to begin, and not the first
 // to end, which would be the short ones. Times are in seconds, and count from start.
@@ -127,7 +118,7 @@ func (r *round) end(now time.Time, running int, sampled bool, began time.Time, c
 	}
 	wanted := max(minCalls, r.wanted, min(minShare*float64(running), enoughCalls))
 	if r.took.n > 1 {
-		wanted = max(wanted, rough().calls(r.took.spread(), float64(r.peak)))
+		wanted = max(wanted, sampleSize(r.took.spread(), float64(r.peak)))
 	}
 	r.sealed = c.timed() && calls >= wanted && now.Sub(r.start) >= minSpan
 }
@@ -183,12 +174,4 @@ func (r *round) result(now time.Time, l Load, hanging bool) result {
 		tally: tally{took, failures}, peak: peak, shortest: r.shortest, longest: max(r.longest, took.mean()),
 		cpu: cpu, excused: excuse(peak, cpu, l), settled: settled, mostTimedOut: 2*r.timeouts > r.took.n,
 	}
-}
-
-// meanAtLeast returns the least that the mean of a complete sample can turn out to be, or 0.
-func (r *round) meanAtLeast(now time.Time) float64 {
-	if !r.sealed || r.took.n == 0 {
-		return 0
-	}
-	return (r.took.sum + r.took.sum/r.held*r.ages(now.Sub(r.start).Seconds())) / (r.took.n + r.began.n)
 }

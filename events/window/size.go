@@ -10,8 +10,6 @@ const (
 	steady, slow, crowded = 1.1, 1.3, 1.5
 	// leap is the largest growth, with which a new window begins.
 	leap = 5
-	// damping is the power to which a small correction is raised, because much of it is chance.
-	damping = 0.7
 	// usableTimeout is the part of the timeout that a growth may bring the calls to.
 	usableTimeout = 0.7
 )
@@ -27,6 +25,8 @@ type search struct {
 	gain float64
 	// refused and timedOut are set once a crowd has had that effect. Until then, failures are taken for chance.
 	refused, timedOut bool
+	// bottleneck is the evidence that lets the window go below PlainPool: calls were refused, or even the quickest ones waited.
+	bottleneck bool
 }
 
 // room returns by what factor the size may change until the calls are as bad as tolerated.
@@ -56,16 +56,12 @@ func improved(base, calls tally, errors float64) tally {
 	return base
 }
 
-// learn takes a round. pooled means that a probe has found a pool.
-func (s *search) learn(r result, pooled bool) {
+// learn takes a round.
+func (s *search) learn(r result) {
 	if s.base.n == 0 {
 		s.gain = leap
 	}
-	errors := 1.0
-	if pooled { // the window keeps a line, so rounds that seem alike by chance would raise the base bit by bit
-		errors = 0
-	}
-	s.base = improved(s.base, r.tally, errors)
+	s.base = improved(s.base, r.tally, 1)
 	s.slowdown = r.against(s.base).atLeast(1)
 	s.spread = max(r.spread(), 0.8*s.spread)
 	s.last = r
@@ -76,6 +72,12 @@ func (s *search) next(previous float64, l Load, others news) float64 {
 	r := s.last
 	c := r.against(s.base)
 	s.refused = s.refused || c.refused.atLeast(2) > steady
+	quickestWaited := r.shortest-r.excused > slow*s.base.mean()
+	if quickestWaited || s.refused && r.failures > 0 {
+		s.bottleneck = true
+	} else if r.peak >= PlainPool {
+		s.bottleneck = false
+	}
 	factor := s.room(c)
 	if s.noWorse(c) {
 		// The pool is not full, so nothing says how large it is. Each growth squares the next.
@@ -86,14 +88,22 @@ func (s *search) next(previous float64, l Load, others news) float64 {
 		factor = s.gain
 	} else {
 		s.gain = 0
-		if factor > 0.6 {
-			factor = math.Pow(factor, damping)
-		}
 	}
 	if factor < 1 { // the inputs may have changed instead, so it at most halves, or takes its growth back
 		return r.peak * max(factor, min(0.5, previous/r.peak))
 	}
 	return r.peak * max(min(factor, s.safeGrowth(l, others)), 1)
+}
+
+// cause returns what the last round says about the size.
+func (s *search) cause() Cause {
+	switch c := s.last.against(s.base); {
+	case s.refused && c.refused.value > c.slower.value:
+		return Failures
+	case s.noWorse(c):
+		return NoSlower
+	}
+	return Slower
 }
 
 // noWorse reports whether the last round was as good as the base, as far as chance lets one tell.

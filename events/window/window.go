@@ -6,26 +6,27 @@ import (
 	"time"
 )
 
+// PlainPool is the size of an ordinary job queue's pool. A window allows fewer calls only on evidence of a bottleneck.
+const PlainPool = 32
+
 const (
-	// While no call has finished, a new window grows to blindCalls for each CPU within blindTime.
-	blindCalls, blindTime = 5, 6 * time.Second
+	// A new window grows to PlainPool within rampTime. While no call has finished, it also grows to blindCalls for each CPU.
+	blindCalls, rampTime = 5, 6 * time.Second
 	// patience is how long a full window waits for a call to end before it grows anyway.
 	patience = 30 * time.Second
 	// forgetAfter is the pause after which the next backlog begins anew, because its inputs may differ.
 	forgetAfter = time.Minute
-	// tooSlow is how many times as long as the base calls must take for a growth to be taken back within its round.
-	tooSlow = 3
 	// recheck is how often a full window is asked again.
 	recheck = 250 * time.Millisecond
 	// A failed call keeps its place for as long as a call takes, within these bounds. The first applies while that is unknown.
-	firstRest, longestRest = time.Second, 10 * time.Second
+	firstCooldown, longestCooldown = time.Second, 10 * time.Second
 )
 
 // Load describes a queue's calls at one moment.
 type Load struct {
 	// Running counts those that have begun and not ended.
 	Running int
-	// CPUs counts the CPUs that may run them. The window has one call for each, unless fewer have been quicker.
+	// CPUs counts the CPUs that may run them. The window allows one call for each, unless it has found a bottleneck.
 	CPUs int
 	// Timeout is the longest that one may run.
 	Timeout time.Duration
@@ -68,6 +69,9 @@ type Ticket struct {
 type Window struct {
 	// limit is 0 until a call has finished.
 	limit float64
+	// cause is why limit has last changed, and started is when the first call began.
+	cause   Cause
+	started time.Time
 	// round measures the current limit, which was set at resized. rounds numbers it.
 	round   round
 	rounds  uint64
@@ -81,8 +85,8 @@ type Window struct {
 	// progress is when a call last ended or, in an empty window, began.
 	progress time.Time
 	hang     hang
-	// rests holds until when each failed call keeps its place. One place would otherwise fail a whole backlog in seconds.
-	rests []time.Time
+	// cooldowns holds until when each failed call keeps its place. One place would otherwise fail a whole backlog in seconds.
+	cooldowns []time.Time
 }
 
 // Limit returns how many calls may run now. It may rise with time alone, so ask again after Recheck while it holds calls back.
@@ -94,7 +98,7 @@ func (w *Window) Limit(now time.Time, l Load) int {
 		w.hang.lent = 0
 		return max(l.CPUs, 1)
 	}
-	limit := w.places(now, w.own(now, l)) - w.resting(now, l)
+	limit := w.places(now, w.own(now, l)) - w.cooling(now, l)
 	if l.Running >= limit && !w.nearTimeout(l) && (w.hang.seen || !w.behind(now, l, now.Sub(w.progress))) {
 		w.hang.grow(now, l, limit, cmp.Or(w.usual(), w.latest))
 	}
@@ -103,33 +107,27 @@ func (w *Window) Limit(now time.Time, l Load) int {
 
 // own returns the load of the window's own places: without the lent ones, and with those that failed calls keep.
 func (w *Window) own(now time.Time, l Load) Load {
-	l.Running = max(l.Running-w.hang.lent, min(l.Running, 1)) + w.resting(now, l)
+	l.Running = max(l.Running-w.hang.lent, min(l.Running, 1)) + w.cooling(now, l)
 	return l
 }
 
-// rest lets a failed call keep its place, and tells the neighbors if the failure looks like a full pool's refusal.
-func (w *Window) rest(now time.Time, l Load, began time.Time) {
-	length := cmp.Or(w.latest, firstRest)
+// coolDown lets a failed call keep its place.
+func (w *Window) coolDown(now, began time.Time) {
+	length := cmp.Or(w.latest, firstCooldown)
 	if s := &w.search; s.last.n > 0 { // quick calls may need no place in the pool, so it goes by the long ones
 		length = time.Duration(max(s.last.long(), s.base.long()) * float64(time.Second))
 	}
-	if until := began.Add(min(length, longestRest)); until.After(now) {
-		w.rests = append(w.rests, until)
-	}
-	sudden := w.latest > 0 && w.search.base.failures == 0 && len(w.rests) > 1
-	if l.Neighbors != nil && (w.search.refused || sudden) {
-		l.Neighbors.refusals.post(now, notice{w, 1, now.Add(4 * length)})
+	if until := began.Add(min(length, longestCooldown)); until.After(now) {
+		w.cooldowns = append(w.cooldowns, until)
 	}
 }
 
-// resting returns how many places failed calls keep. They keep none if nothing can have crowded them out:
-// no call of this queue runs, and no other queue is being refused.
-func (w *Window) resting(now time.Time, l Load) int {
-	uncrowded := l.Running == 0 && (l.Neighbors == nil || l.Neighbors.refusals.read(now, w) == 0)
-	for len(w.rests) > 0 && (uncrowded || !w.rests[0].After(now)) {
-		w.rests = w.rests[1:]
+// cooling returns how many places failed calls keep. They keep none while no call runs that could have crowded them out.
+func (w *Window) cooling(now time.Time, l Load) int {
+	for len(w.cooldowns) > 0 && (l.Running == 0 || !w.cooldowns[0].After(now)) {
+		w.cooldowns = w.cooldowns[1:]
 	}
-	return len(w.rests)
+	return len(w.cooldowns)
 }
 
 // usual returns how long the calls of the latest round took, or 0.
@@ -159,26 +157,30 @@ func (w *Window) places(now time.Time, l Load) int {
 		return max(l.Running, l.CPUs)
 	}
 	if w.limit == 0 {
-		return ramp(l, quiet)
+		return max(ramp(l, quiet), w.floor(now, l))
 	}
-	floor := l.CPUs
-	if w.prober.running != nil || w.prober.helped {
-		floor = min(floor, max(floor/4, 2)) // a pool may have fewer places than the cluster has CPUs
+	return max(int(w.limit), w.floor(now, l), 1)
+}
+
+// floor returns the least number of places.
+func (w *Window) floor(now time.Time, l Load) int {
+	switch {
+	case w.search.bottleneck || w.search.timedOut:
+		return min(l.CPUs, max(l.CPUs/4, 2)) // a pool may have fewer places than the cluster has CPUs
+	case w.started.IsZero():
+		return l.CPUs
 	}
-	if last := &w.search.last; last.n > 0 && w.limit > tolerance*last.peak {
-		if w.round.meanAtLeast(now)-excuse(w.limit, last.cpu, l) > tooSlow*w.search.base.mean() { // the round's result would come too late
-			return max(int(last.peak), floor, 1)
-		}
-	}
-	return max(int(w.limit), floor, 1)
+	// It rises gradually, so that the first calls show how they fare without a crowd.
+	return max(l.CPUs, int(PlainPool*min(now.Sub(w.started).Seconds()/rampTime.Seconds(), 1)))
 }
 
 // unblock handles calls that take much longer than the window has seen. They hold its places, so no experiment can run.
 func (w *Window) unblock(now time.Time, l Load, quiet time.Duration) {
-	w.prober.helped = false
+	w.search.bottleneck = false
 	restart := func(size float64) {
 		w.search = search{timedOut: w.search.timedOut}
 		w.prober = prober{}
+		w.cause = Starting
 		w.resize(now, size)
 	}
 	wait := max(patience, 4*w.usual())
@@ -195,14 +197,14 @@ func (w *Window) unblock(now time.Time, l Load, quiet time.Duration) {
 
 // ramp returns how many calls may run after so long without a measurement. It begins slowly, because those calls may yet compute together.
 func ramp(l Load, d time.Duration) int {
-	return int(math.Round(float64(max(l.CPUs, 1)) * min(1+(blindCalls-1)*math.Pow(d.Seconds()/blindTime.Seconds(), 2), blindCalls)))
+	return int(math.Round(float64(max(l.CPUs, 1)) * min(1+(blindCalls-1)*math.Pow(d.Seconds()/rampTime.Seconds(), 2), blindCalls)))
 }
 
 // Recheck returns when a limit that holds calls back may have risen.
 func (w *Window) Recheck(now time.Time, l Load) time.Duration {
 	d := min(recheck, l.Timeout/doublings)
-	if rests := w.rests; len(rests) > 0 {
-		d = min(d, rests[0].Sub(now))
+	if len(w.cooldowns) > 0 {
+		d = min(d, w.cooldowns[0].Sub(now))
 	}
 	return max(d, time.Millisecond)
 }
@@ -215,21 +217,20 @@ func (w *Window) Hanging(now time.Time, l Load) time.Duration {
 	return now.Sub(w.hang.since)
 }
 
-// Base returns how long a call takes without a crowd, and how long the latest ones took. Both are 0 while unknown.
-func (w *Window) Base() (base, latest time.Duration) {
-	return w.search.base.duration(), w.usual()
-}
-
 // Begin records that a call begins. l does not count it yet.
 func (w *Window) Begin(now time.Time, l Load) Ticket {
 	if l.Running == 0 {
 		w.progress = now
 	}
+	if w.started.IsZero() {
+		w.started = now
+	}
 	w.hang.begin(now, l)
 	w.round.occupy(now, w.open)
 	w.open++
 	running := w.own(now, l).Running + 1
-	// The first calls of a larger crowd do not wait for all of it. If most calls are quick, it also takes a while until the others fill the places.
+	// Calls that begin just after a growth are no sample, because they run at nearly the old concurrency.
+	// If most calls are quick, it also takes a while until the others fill the places.
 	filling := float64(running) < 0.7*w.limit || w.search.spread > 2
 	early := filling && now.Sub(w.resized) < w.usual()/4
 	if early || !w.round.join(now, running) {
@@ -247,10 +248,6 @@ func (w *Window) End(now time.Time, l Load, t Ticket, c Call) {
 	if c.Outcome == Succeeded {
 		w.latest = c.Ran
 	}
-	if w.nearTimeout(l) { // the calls did not hang, so their places are the window's own
-		w.limit += float64(min(w.hang.lent, l.Running))
-		w.hang = hang{}
-	}
 	own := w.own(now, l)
 	if c.Outcome != Returned {
 		w.progress = now
@@ -260,7 +257,7 @@ func (w *Window) End(now time.Time, l Load, t Ticket, c Call) {
 		c.Outcome = Failed
 	}
 	if c.Outcome == Failed {
-		w.rest(now, l, t.began)
+		w.coolDown(now, t.began)
 	}
 	w.search.timedOut = w.search.timedOut || c.Outcome == TimedOut
 	if w.limit == 0 && c.timed() {
@@ -282,7 +279,8 @@ func (w *Window) advance(now time.Time, l Load) {
 		w.resize(now, w.next(now, w.round.result(now, l, hanging), l))
 	}
 	if s, p := &w.search, &w.prober; s.last.n > 0 && p.running == nil {
-		if due := p.isDue(now); due || p.mayJoin(now, s) && w.hear(now, l, s.last.mean()).probed.After(p.ended) {
+		joins := s.slowdown > joinAbove && w.hear(now, l, s.last.mean()).probed.After(p.ended)
+		if due := p.isDue(now); due || joins {
 			w.resize(now, min(w.limit, p.begin(now, s, due)))
 		}
 	}
@@ -293,17 +291,14 @@ func (w *Window) advance(now time.Time, l Load) {
 func (w *Window) resize(now time.Time, limit float64) {
 	w.resized = now
 	w.limit = min(max(math.Round(limit), 1), math.MaxInt32)
-	aim := rough()
-	if e := w.prober.running; e != nil && e.measuring || e == nil && w.prober.helped {
-		aim = fine()
-	}
-	w.round = round{longestEver: w.round.longestEver, wanted: aim.calls(w.search.spread, w.limit)}
+	w.round = round{longestEver: w.round.longestEver, wanted: sampleSize(w.search.spread, w.limit)}
 	w.rounds++
 }
 
 // next returns the limit after a round.
 func (w *Window) next(now time.Time, r result, l Load) float64 {
 	if r.mostTimedOut {
+		w.cause = Timeouts
 		if r.peak <= float64(l.CPUs) { // no crowd has caused that
 			w.latest = 0
 		}
@@ -311,12 +306,13 @@ func (w *Window) next(now time.Time, r result, l Load) float64 {
 	}
 	s, p := &w.search, &w.prober
 	previous := s.last.peak
-	s.learn(r, p.helped)
+	s.learn(r)
 	if p.running != nil {
-		return p.next(now, s, w.hear(now, l, p.running.before.mean()))
+		return p.next(now, s)
 	}
 	others := w.hear(now, l, r.mean())
 	size := s.next(previous, l, others)
+	w.cause = s.cause()
 	if p.doubts(now, s, size, others) {
 		return min(size, p.begin(now, s, l.Neighbors != nil))
 	}

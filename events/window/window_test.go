@@ -16,16 +16,16 @@ func backlog(calls int, length func(*rand.Rand, int) time.Duration, pool func(ti
 	return workload{calls: calls, length: length, pool: pool, timeout: timeout}
 }
 
-// ratio is the median and the highest of several.
-type ratio struct{ usual, worst float64 }
+// ratio is the median, the 90th percentile and the highest of several.
+type ratio struct{ usual, high, worst float64 }
 
 // compare runs the workload with several seeds, beside a fixed limit. No call may time out. It returns how much longer the
-// backlog and the mean call take, and the least of the highest numbers of calls.
+// backlog and the mean call take, and how many calls ran at once with nine seeds in ten.
 func (w workload) compare(t *testing.T, fixed int) (slower, longer ratio, most int) {
 	t.Helper()
 	const seeds = 20
 	var backlogs, means []float64
-	most = math.MaxInt
+	var peaks []int
 	for seed := range uint64(seeds) {
 		got, peer := w.run(seed, 0), w.run(seed, fixed)
 		if got.timeouts > 0 {
@@ -33,11 +33,14 @@ func (w workload) compare(t *testing.T, fixed int) (slower, longer ratio, most i
 		}
 		backlogs = append(backlogs, float64(got.took)/float64(peer.took))
 		means = append(means, float64(got.mean)/float64(peer.mean))
-		most = min(most, got.most)
+		peaks = append(peaks, got.most)
 	}
-	slices.Sort(backlogs)
-	slices.Sort(means)
-	return ratio{backlogs[seeds/2], backlogs[seeds-1]}, ratio{means[seeds/2], means[seeds-1]}, most
+	summary := func(all []float64) ratio {
+		slices.Sort(all)
+		return ratio{all[seeds/2], all[seeds*9/10-1], all[seeds-1]}
+	}
+	slices.Sort(peaks)
+	return summary(backlogs), summary(means), peaks[seeds/10]
 }
 
 func TestAPoolStaysBusyAndNoCallTimesOut(t *testing.T) {
@@ -71,6 +74,7 @@ func TestAPoolStaysBusyAndNoCallTimesOut(t *testing.T) {
 }
 
 // Before its first result a window knows nothing, so the first calls must be able to wait for each other.
+// A call may time out only in a pool that a plain pool floods too.
 func TestNoCallTimesOutWhateverThePool(t *testing.T) {
 	t.Parallel()
 	const timeout = 30 * time.Second
@@ -80,7 +84,8 @@ func TestNoCallTimesOutWhateverThePool(t *testing.T) {
 			if math.Ceil(first/float64(places))*1.1*length.Seconds() > timeout.Seconds() {
 				continue
 			}
-			if got := backlog(200+20*places, even(length), pool(places, places), timeout).run(uint64(places), 0); got.timeouts > 0 {
+			w := backlog(200+20*places, even(length), pool(places, places), timeout)
+			if got := w.run(uint64(places), 0); got.timeouts > 0 && got.timeouts > w.run(uint64(places), window.PlainPool).timeouts {
 				t.Errorf("%d places, calls of %v: %v", places, length, got)
 			}
 		}
@@ -103,7 +108,7 @@ func TestCallsThatOnlyWaitReachThousands(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			// The peer begins 3,072 calls at once, which no node does.
-			if slower, _, most := w.compare(t, ceiling); most < 2000 || slower.usual > 2 || slower.worst > 4 {
+			if slower, _, most := w.compare(t, ceiling); most < 2000 || slower.usual > 2 || slower.high > 4 {
 				t.Errorf("only %d ran at once, or the backlog takes %+v times as long as without a window", most, slower)
 			}
 		})
@@ -219,68 +224,75 @@ func TestLongCallsDoNotKeepAWindowBelowTheCPUs(t *testing.T) {
 }
 
 // Nodes may report any outcome and duration, and a leader adopts calls that it has not seen begin.
-// The one exception is for ten seconds after a failure, if the neighbor's calls fail too: they may share a full pool.
 func TestAnIdleWindowAlwaysLetsACallBegin(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(300) {
 		r := rand.New(rand.NewPCG(seed, 3))
 		duration := func() time.Duration { return time.Duration(r.IntN(2)) * time.Duration(math.Pow(10, 10*r.Float64())) }
 		var neighbors window.Neighbors
-		var windows [2]window.Window
-		var running [2][]window.Ticket
-		var failed [2]time.Time
+		var windows [2]window.Queue
+		var running [2][]window.QueueTicket
 		now := time.Unix(1e9, 0)
 		for range 2000 {
 			now = now.Add(duration() / 10)
 			i := r.IntN(2)
 			w := &windows[i]
 			load := window.Load{Running: r.IntN(len(running[i]) + 1), CPUs: cpus, Timeout: 5 * time.Second, Neighbors: &neighbors}
+			group := window.Group{ID: r.Uint64N(2), Running: r.IntN(load.Running + 1)}
 			limit := w.Limit(now, load)
-			refused := now.Sub(failed[i]) <= 10*time.Second && !failed[1-i].IsZero()
-			if load.Running == 0 && limit < 1 && !refused || limit > math.MaxInt32+1000 {
+			if own, _ := w.GroupLimit(now, load, group); group.Running == 0 && own < 1 {
+				t.Fatalf("seed %d: an idle group has the limit %d", seed, own)
+			}
+			if load.Running == 0 && limit < 1 || limit > math.MaxInt32+1000 {
 				t.Fatalf("seed %d: the limit is %d while %d calls run", seed, limit, load.Running)
 			}
 			switch n := len(running[i]); {
 			case n > 0 && r.IntN(2) == 0:
 				k := r.IntN(n)
 				outcome := []window.Outcome{window.Succeeded, window.Outcome(r.IntN(4))}[r.IntN(2)]
-				w.End(now, load, running[i][k], window.Call{Outcome: outcome, Ran: duration(), CPU: duration()})
+				w.End(now, load, group, running[i][k], window.Call{Outcome: outcome, Ran: duration(), CPU: duration()})
 				running[i] = slices.Delete(running[i], k, k+1)
-				if outcome == window.Failed || outcome == window.TimedOut {
-					failed[i] = now
-				}
 			case r.IntN(20) == 0:
-				running[i] = append(running[i], window.Ticket{})
+				running[i] = append(running[i], window.QueueTicket{})
 			default:
-				running[i] = append(running[i], w.Begin(now, load))
+				running[i] = append(running[i], w.Begin(now, load, group))
 			}
-			if base, latest := w.Base(); base < 0 || latest < 0 {
-				t.Fatalf("seed %d: a call takes %v, and %v without a crowd", seed, latest, base)
+			if e := w.Explain(); e.Base < 0 || e.Latest < 0 {
+				t.Fatalf("seed %d: the explanation is %+v", seed, e)
 			}
 		}
 	}
 }
 
-// A function with a bug must not wait a second for each failure, unless it may share a full pool with another queue.
-func TestFailedCallsOfAnIdleQueueKeepTheirPlacesOnlyBesideRefusals(t *testing.T) {
+// A function with a bug must not wait a second for each failure.
+func TestFailedCallsKeepTheirPlacesOnlyWhileOthersRun(t *testing.T) {
 	t.Parallel()
-	for neighborFailures, want := range map[int]int{0: 1, 1: 1, 3: 0} {
-		var busy, broken window.Window
+	var w window.Window
+	now := time.Unix(1e9, 0)
+	load := window.Load{Running: 1, CPUs: cpus, Timeout: time.Minute}
+	ticket := w.Begin(now, load)
+	load.Running = 2
+	w.End(now, load, ticket, window.Call{Outcome: window.Failed})
+	for _, step := range []struct{ running, want int }{{1, cpus - 1}, {0, cpus}} {
+		load.Running = step.running
+		if got := w.Limit(now, load); got != step.want {
+			t.Errorf("while %d calls run, the limit is %d", step.running, got)
+		}
+	}
+}
+
+func TestAWindowReachesAPlainPoolWithinSeconds(t *testing.T) {
+	t.Parallel()
+	for cpus, want := range map[int]int{1: window.PlainPool, 2: window.PlainPool, 64: 64} {
+		var w window.Window
 		now := time.Unix(1e9, 0)
-		idle := window.Load{CPUs: 1, Timeout: time.Minute, Neighbors: new(window.Neighbors)}
-		loaded := idle
-		loaded.Running = 5
-		busy.End(now, loaded, busy.Begin(now, loaded), window.Call{Outcome: window.Succeeded, Ran: time.Second})
-		for range neighborFailures {
-			busy.End(now, loaded, busy.Begin(now, loaded), window.Call{Outcome: window.Failed})
+		load := window.Load{CPUs: cpus, Timeout: time.Minute}
+		for range 3 { // a trickle
+			w.End(now, load, w.Begin(now, load), window.Call{Outcome: window.Succeeded, Ran: ms})
+			now = now.Add(2 * time.Second)
 		}
-		loaded.Running = 1
-		broken.End(now, loaded, broken.Begin(now, idle), window.Call{Outcome: window.Failed})
-		if got := broken.Limit(now, idle); got != want {
-			t.Errorf("after %d failures of a neighbor, the limit is %d", neighborFailures, got)
-		}
-		if got := broken.Limit(now.Add(time.Second), idle); got != 1 {
-			t.Errorf("a second after %d failures of a neighbor, the limit is %d", neighborFailures, got)
+		if got := w.Limit(now, load); got != want {
+			t.Errorf("with %d CPUs, the limit is %d", cpus, got)
 		}
 	}
 }

@@ -85,6 +85,7 @@ func TestIntegrationBacklogDoesNotFloodAPoolOfPostgres(t *testing.T) {
 
 	ids := submitAll(t, c.client(), "pay", 4000)
 	o.awaitSaid("the queue's window lets", "describe pay")
+	o.awaitSaid("set `maxConcurrency` and `adaptive: false`", "describe pay")
 	beside := medianCall(func(calls int) bool {
 		last, err := cl.Invocation(t.Context(), "default", ids[len(ids)-1])
 		return calls == 0 || calls < 2000 && err == nil && !last.Done()

@@ -198,13 +198,38 @@ func describeHold(h *eventspb.Hold) (heldBy, text string) {
 	case eventspb.Hold_REASON_GROUP_RATE:
 		return "groups", fmt.Sprintf("their groups are at their limits; perGroup.rate is %v a second", h.GetLimit())
 	case eventspb.Hold_REASON_WINDOW:
-		text = fmt.Sprintf("the queue's window lets %v run at once, and grows only while more finish", h.GetLimit())
-		if h.GetBaseUs() > 0 {
-			text += fmt.Sprintf("; a call takes %d ms, and %d ms without a crowd", h.GetLatestUs()/1000, min(h.GetBaseUs(), h.GetLatestUs())/1000)
-		}
-		return "window", text
+		return "window", describeWindow(h)
 	}
 	return "nodes", "no node that may run them has room, or earlier events with their keys are unfinished"
+}
+
+// describeWindow says what a window allows, and why that has last changed.
+func describeWindow(h *eventspb.Hold) string {
+	window, calls := "the queue's window", "calls"
+	switch {
+	case h.GetOfGroup() && h.GetGroup() == "":
+		window = "the window of the calls without a group"
+	case h.GetOfGroup():
+		window = fmt.Sprintf("the window of the group %q", h.GetGroup())
+	case h.GetGroup() != "":
+		calls = fmt.Sprintf("calls of the group %q", h.GetGroup())
+	}
+	text := fmt.Sprintf("%s lets %v run at once", window, h.GetLimit())
+	switch h.GetCause() {
+	case eventspb.Hold_CAUSE_STARTING:
+		return text + ", because it has not measured any calls yet"
+	case eventspb.Hold_CAUSE_NO_SLOWER:
+		return text + ", and grows as far as the timeout allows, because " + calls + " were no slower when more ran"
+	case eventspb.Hold_CAUSE_SLOWER:
+		return fmt.Sprintf("%s, because %s took %d ms instead of %d ms when more ran", text, calls, h.GetLatestUs()/1000, h.GetBaseUs()/1000)
+	case eventspb.Hold_CAUSE_FAILURES:
+		return text + ", because " + calls + " have failed"
+	case eventspb.Hold_CAUSE_TIMEOUTS:
+		return text + ", because " + calls + " have timed out"
+	case eventspb.Hold_CAUSE_PROBING:
+		return text + " for a moment, to test whether " + calls + " do better when fewer run"
+	}
+	return text
 }
 
 func (s *Messages) streamStatus(st *eventspb.StreamInfo) wire.StreamStatus {

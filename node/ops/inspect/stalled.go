@@ -49,7 +49,11 @@ func explainStall(h *eventspb.Hold) (cause, remedy string) {
 	}
 	switch h.GetReason() {
 	case eventspb.Hold_REASON_WINDOW:
-		return fmt.Sprintf("they have waited for %v, because calls are slower or fail if more than %v run at once", waited, h.GetLimit()),
+		calls := "calls"
+		if h.GetGroup() != "" {
+			calls = fmt.Sprintf("calls of the group %q", h.GetGroup())
+		}
+		return fmt.Sprintf("they have waited for %v, because %s are slower or fail if more than %v run at once", waited, calls, h.GetLimit()),
 			"give what the function calls more capacity, such as connections; if it has enough, " + fixedPool
 	case eventspb.Hold_REASON_RATE:
 		return fmt.Sprintf("they have waited for %v, because the function's rate is %v a second", waited, h.GetLimit()),
