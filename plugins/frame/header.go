@@ -60,13 +60,15 @@ const (
 	Pong
 	// Exit reports that a worker process has exited. See [WorkerExit].
 	Exit
+	// TasksFrame declares an instance's tasks before its READY. The body is a JSON list of [Task].
+	TasksFrame
 
 	typeEnd
 )
 
 var typeNames = [typeEnd]string{
 	"INVALID", "HELLO", "READY", "INVOKE", "CHUNK", "CREDIT", "CANCEL", "RESULT", "ERROR", "REFUSED", "HOSTCALL", "HOSTREPLY", "DRAIN", "SETUP",
-	"PING", "PONG", "EXIT",
+	"PING", "PONG", "EXIT", "TASKS",
 }
 
 // String returns the name used in DESIGN.md.

@@ -35,6 +35,8 @@ type Invoke struct {
 	Postponements uint32
 	// LastAttempt means that an error from the handler is not retried, unless it asks for such a delay.
 	LastAttempt bool
+	// Task is the entry to call, if the function has tasks.
+	Task string
 }
 
 var _ Appender = (*Invoke)(nil)
@@ -52,12 +54,15 @@ func (m *Invoke) AppendTo(b []byte) []byte {
 	b = AppendString(b, m.Trace)
 	b = AppendUint(b, uint64(m.Depth))
 	b = AppendAttributes(b, m.Attributes)
-	hasRuns := m.Postponements > 0 || m.LastAttempt
+	hasRuns := m.Postponements > 0 || m.LastAttempt || m.Task != ""
 	if m.LargeOutput || m.InputFile != "" || hasRuns {
 		b = AppendString(appendBool(b, m.LargeOutput), m.InputFile)
 	}
 	if hasRuns {
 		b = appendBool(AppendUint(b, uint64(m.Postponements)), m.LastAttempt)
+	}
+	if m.Task != "" {
+		b = AppendString(b, m.Task)
 	}
 	return b
 }
@@ -85,6 +90,7 @@ func (m *Invoke) ParseFrom(d *Decoder) error {
 	m.InputFile = d.String()
 	m.Postponements = d.uint32()
 	m.LastAttempt = d.Uint() != 0
+	m.Task = d.String()
 	return d.Err()
 }
 
