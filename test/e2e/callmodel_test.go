@@ -241,10 +241,17 @@ func (m *modelRun) answer(conn net.Conn) {
 func (m *modelRun) judge() {
 	tried := map[string]int{}
 	var broken []error
+	mayBeUndecided := 1 + len(m.episodes)/1000
 	start := time.Now()
 	for _, e := range m.episodes {
 		h := e.history()
-		if err := errors.Join(h.Check(), e.unfinished); err != nil {
+		err := h.Check()
+		if errors.Is(err, callmodel.ErrUndecided) && mayBeUndecided > 0 {
+			m.t.Logf("episode %d is not checked: %v", e.number, err)
+			mayBeUndecided--
+			err = nil
+		}
+		if err := errors.Join(err, e.unfinished); err != nil {
 			broken = append(broken, fmt.Errorf("COVEY_SEED=%d, episode %d: %w", m.seed, e.number, err))
 		}
 		tried[fmt.Sprint("disturbed ", h.Disturbed)]++

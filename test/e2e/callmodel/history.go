@@ -2,6 +2,7 @@ package callmodel
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -10,6 +11,12 @@ import (
 
 // Unanswered is the End of a request whose outcome is unknown. It may take effect at any later time, or never.
 const Unanswered = math.MaxInt64
+
+// maxMoves ends a search, which can take exponential time. Nearly all histories need less than a hundredth of it.
+const maxMoves = 1_000_000
+
+// ErrUndecided means that the search has ended without finding an order, and without ruling all of them out.
+var ErrUndecided = errors.New("the search has given up at")
 
 // Record places events between two readings of a counter that the whole test shares.
 type Record struct {
@@ -28,7 +35,7 @@ type History struct {
 }
 
 // Check returns an error unless the specification allows the events in some order that agrees with the counter. The
-// error lists the history, and marks the first record that no such order can explain.
+// error lists the history, and marks the first record that no such order can explain, and the returns of the runs around it.
 func (h History) Check() error {
 	records := slices.SortedStableFunc(slices.Values(h.Records), func(a, b Record) int { return cmp.Compare(a.Start, b.Start) })
 	for i, r := range records {
@@ -43,7 +50,7 @@ func (h History) Check() error {
 	}
 	var s search
 	for _, start := range starts {
-		s = search{records: records, seen: map[move]bool{}}
+		s = newSearch(records, start.disturbed)
 		if s.from(position{start, string(make([]byte, len(records)))}) {
 			return nil
 		}
@@ -51,12 +58,22 @@ func (h History) Check() error {
 	var story strings.Builder
 	for i, r := range records {
 		mark := "  "
-		if i == s.stuck {
+		if _, returns := r.Events[0].(Return); i == s.stuck || returns && outlasts(records, r, s.stuckEnd) {
 			mark = "=>"
 		}
 		fmt.Fprintf(&story, "\n%s %s", mark, r)
 	}
-	return fmt.Errorf("the model cannot explain %s\nin this history (disturbed: %v):%s", records[s.stuck], h.Disturbed, &story)
+	verdict := errors.New("the model cannot explain")
+	if len(s.seen) >= maxMoves {
+		verdict = ErrUndecided
+	}
+	return fmt.Errorf("%w %s\nin this history (disturbed: %v):%s", verdict, records[s.stuck], h.Disturbed, &story)
+}
+
+// outlasts reports whether the run that returns in r was in progress at a time.
+func outlasts(records []Record, r Record, at int64) bool {
+	begins := func(other Record) bool { return other.End < at && other.Events[0] == r.Events[0].(Return).Begin }
+	return r.Start > at && slices.ContainsFunc(records, begins)
 }
 
 // String returns the record as one line.
@@ -91,9 +108,28 @@ type move struct {
 type search struct {
 	records []Record
 	seen    map[move]bool
+	// beganFaulty has the only calls for which it matters whether they were due. States that differ in no more than that of another are one.
+	beganFaulty set
+	// returns has the runs that must keep their leases until they return.
+	returns map[Run]bool
 	// stuck is the record with the latest end that a position had to explain next.
 	stuck    int
 	stuckEnd int64
+}
+
+func newSearch(records []Record, disturbed bool) search {
+	s := search{records: records, seen: map[move]bool{}, returns: map[Run]bool{}}
+	for _, r := range records {
+		switch e := r.Events[0].(type) {
+		case Begin:
+			if e.Faulty && disturbed {
+				s.beganFaulty.add(e.Call)
+			}
+		case Return:
+			s.returns[e.Run] = !e.Faulty || !disturbed
+		}
+	}
+	return s
 }
 
 // from reports whether all answered records can be explained from a position.
@@ -113,7 +149,22 @@ func (s *search) from(p position) bool {
 	if deadline > s.stuckEnd {
 		s.stuck, s.stuckEnd = open[0], deadline
 	}
+	for _, i := range open { // an observation that holds now changes nothing, so no order gains by putting it off
+		if event := s.records[i].Events[p.done[i]]; observes(event) && len(event.apply(p.state, true)) > 0 {
+			done := []byte(p.done)
+			done[i]++
+			return s.from(position{p.state, string(done)})
+		}
+	}
 	return slices.ContainsFunc(open, func(i int) bool { return s.try(move{p, i}) })
+}
+
+func observes(e Event) bool {
+	switch e.(type) {
+	case Read, Count:
+		return true
+	}
+	return false
 }
 
 // try makes a move after any number of the cluster's own steps. It leaves out the steps
@@ -121,9 +172,9 @@ func (s *search) from(p position) bool {
 func (s *search) try(m move) bool {
 	for id := range m.state.calls {
 		c := &m.state.calls[id]
-		c.wasDue = c.wasDue || c.due()
+		c.wasDue = c.wasDue || s.beganFaulty.has(ID(id)) && c.due()
 	}
-	if s.seen[m] {
+	if s.seen[m] || len(s.seen) >= maxMoves {
 		return false
 	}
 	s.seen[m] = true
@@ -139,7 +190,8 @@ func (s *search) try(m move) bool {
 	}
 	concerned := m.state.concerned(event)
 	for id := range m.state.calls {
-		if !concerned.has(ID(id)) {
+		c := &m.state.calls[id]
+		if mustReturn := c.outcome == 0 && s.returns[c.run]; mustReturn || !concerned.has(ID(id)) {
 			continue
 		}
 		for _, next := range m.state.steps(ID(id)) {

@@ -250,7 +250,7 @@ func (e Count) apply(s state, _ bool) []state {
 // apply needs a lease, which may be older than a cancellation. Only a node that was frozen or killed may have lost it.
 func (e Begin) apply(s state, _ bool) []state {
 	c := &s.calls[e.Call]
-	next := only(s, e.Faulty && c.wasDue)
+	next := only(s, e.Faulty && s.disturbed && c.wasDue)
 	leased := c.status == Running && c.run == 0
 	c.run = e.Run
 	return append(next, only(s, leased)...)
@@ -260,7 +260,7 @@ func (e Begin) apply(s state, _ bool) []state {
 func (e Return) apply(s state, _ bool) []state {
 	c := &s.calls[e.Call]
 	if c.status != Running || c.run != e.Run {
-		return only(s, e.Faulty)
+		return only(s, e.Faulty && s.disturbed)
 	}
 	c.outcome = e.Outcome
 	return []state{s}
