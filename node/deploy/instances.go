@@ -43,7 +43,7 @@ type Instances struct {
 	retire   *query.Query[SecretChange, []executor.Holder]
 	handOver *query.Query[Handover, []executor.Key]
 
-	databases *query.Query[[]outgoing, map[string]string]
+	databases *query.Query[[]Outgoing, map[string]string]
 
 	findings sync.Map // of this node's recent checks, by the version's nonce
 }

@@ -86,7 +86,7 @@ func TestIntegrationALineOfShellHasTheSettingsOfTheFileThatDescribesIt(t *testin
 	o.script(false, "netwrk", deploy, folder(t, "covey.yaml", "name: shout\nnetwrk: none"), "shout")
 }
 
-func TestIntegrationADatabaseFileRefusesOnlyADeploy(t *testing.T) {
+func TestIntegrationADatabaseFileInTheStartCheckRefusesOnlyADeploy(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	c, o := pythonCluster(t)
@@ -120,7 +120,7 @@ http.server.HTTPServer(("", int(os.environ["PORT"])), http.server.SimpleHTTPRequ
 	}
 }
 
-func TestIntegrationADeployKeepsADatabaseThatACallHasWritten(t *testing.T) {
+func TestIntegrationNoChangeDeletesADatabaseThatACallHasWritten(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	c, o := pythonCluster(t)
@@ -158,12 +158,29 @@ def handler(event, context):
 			t.Errorf("got %v", err)
 		}
 	}
+	for _, command := range []string{"function update shop --timeout 1m", "restart shop", "alias set shop live 2"} {
+		o.expect(false, `has the database file "/tmp/shop.db"`, "%s", command)
+	}
 	o.expect(true, "2 orders", "invoke shop -d 1")
 
 	o.do(`invoke shop -d "clear"`)
 	o.do("deploy %s", project(3, shop))
 	o.expect(true, "1 orders", "invoke shop -d 1")
 	o.do("deploy %s", project(3, shop+"waive: database:/tmp/*.db"))
+
+	o.script(true, "", "echo old | covey secret set KEY")
+	o.do("deploy %s", project(4, shop+"secrets: [KEY]"))
+	o.expect(true, "1 orders", "invoke shop -d 1")
+	o.script(false, "has the database file", "echo new | covey secret set KEY")
+	o.expect(false, "has the database file", "rollback shop --to 1")
+	o.expect(false, "has the database file", "rollback --app default --to 1 --yes")
+	o.expect(true, "2 orders", "invoke shop -d 1")
+	o.expect(false, "takes only database:PATH", "function update shop --waive volume:/tmp")
+	o.do("function update shop --waive database:/tmp/shop.db")
+	o.expect(true, "1 orders", "invoke shop -d 1")
+	o.script(true, "", "echo new | covey secret set KEY")
+	o.do("restart shop")
+	o.do("rollback shop --to 1")
 }
 
 func TestIntegrationACommandCannotPublishWhatADeployWouldRefuse(t *testing.T) {

@@ -88,7 +88,7 @@ func (noInstances) PrepareSharedLayer(context.Context, string) error { return ni
 
 func (noInstances) Warm(context.Context, *state.View, deployment.Move) {}
 
-func (noInstances) LostDatabases(context.Context, *state.View, *state.View, state.AppName) map[string]string {
+func (noInstances) Databases(context.Context, []deployment.Outgoing) map[string]string {
 	return nil
 }
 

@@ -316,6 +316,9 @@ func (s *Functions) restart(c *rest.Request) error {
 		return err
 	}
 	rest.SetReadDeadline(c.W, time.Time{})
+	if err := s.Deployer.CheckRestart(c.R.Context(), f); err != nil {
+		return err
+	}
 	return c.Reply(http.StatusOK, wire.List[wire.NodeRestart]{Items: s.Instances.Restart(c.R.Context(), f.Key())})
 }
 

@@ -117,7 +117,7 @@ func (s *Releases) plan(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	p.Databases = s.Deployer.Instances.LostDatabases(c.R.Context(), p.Before, p.After, now.App)
+	p.Databases = s.Deployer.LostDatabases(c.R.Context(), p.Before, p.After, now.App)
 	return c.Reply(http.StatusOK, p.Plan)
 }
 
@@ -151,9 +151,6 @@ func (s *Releases) create(c *rest.Request) error {
 	if !in.NoCheck {
 		s.warm(c, p)
 	}
-	if err := s.Deployer.KeepDatabases(c.R.Context(), p.Before, p.After, now.App); err != nil { // last, since the old instances still serve
-		return err
-	}
 	return s.commit(c, p)
 }
 
@@ -173,6 +170,9 @@ func (s *Releases) rollback(c *rest.Request, in wire.AppRollback) error {
 		return err
 	}
 	if in.DryRun {
+		if err := s.Deployer.KeepDatabases(c.R.Context(), p.Before, p.After, now.App); err != nil {
+			return err
+		}
 		return c.Reply(http.StatusOK, p.Plan)
 	}
 	outdated := in.Base != "" && in.Base != p.Base

@@ -36,6 +36,21 @@ func (c *Request) RefuseUnconfirmed(risk string) error {
 	return &unconfirmedError{risk: risk}
 }
 
+// keepDatabases refuses a command that would stop an instance with a database file. No confirmation overrides that, only a waiver.
+func (c *Request) keepDatabases(cmd *clusterpb.Command) error {
+	if !deploy.MayStopInstances(cmd) {
+		return nil
+	}
+	before, err := c.router.Control.Consistent(c.R.Context())
+	if err != nil {
+		return err
+	}
+	if after, _, refused := before.Simulate(cmd); refused == nil { // otherwise the state refuses it too, or it is a retry
+		return c.router.KeepDatabases(c.R.Context(), before, after, AppOf(c.R))
+	}
+	return nil
+}
+
 // checkRisks refuses a command that would open a guarded route or delete data, unless the client has confirmed that.
 // It returns the state that it has judged by, or nil if there was nothing to judge.
 func (c *Request) checkRisks(cmd *clusterpb.Command) (judged *state.View, _ error) {

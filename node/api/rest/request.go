@@ -182,13 +182,17 @@ func (c *Request) Commit(cmd *clusterpb.Command) error {
 
 // Propose commits a command. The command's id combines the request id with a hash of
 // its content. A retry therefore gets the original result, while different commands
-// under one request id all apply. A command with [deploy.Risks] needs the client's confirmation.
+// under one request id all apply. A command with [deploy.Risks] needs the client's confirmation,
+// and one that would delete an instance's database file is refused.
 func (c *Request) Propose(cmd *clusterpb.Command) (*clusterpb.Result, error) {
 	content, err := proto.MarshalOptions{Deterministic: true}.Marshal(cmd)
 	if err != nil {
 		return nil, BadRequest("a name or a value cannot be stored: " + err.Error())
 	}
 	cmd.Id = fmt.Sprintf("%.47s/%.8x", c.ID, sha256.Sum256(append(content, c.ID...))) // at most 64 bytes
+	if err := c.keepDatabases(cmd); err != nil {
+		return nil, err
+	}
 	judged, err := c.checkRisks(cmd)
 	if err != nil {
 		return nil, err
