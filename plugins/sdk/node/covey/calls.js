@@ -30,10 +30,7 @@ const askJSON = async (via, op, target, content, options, signal) => parseText((
 
 /** @type {(via: Via, name: string, payloads: Iterable<unknown>, options?: Fields) => Promise<(string | Receipt)[]>} */
 async function submitAll(via, name, payloads, { each, attributes = {}, type, receipt, ...common } = {}) {
-	if (typeof payloads !== 'object' || payloads instanceof Uint8Array || !(Symbol.iterator in payloads)) {
-		throw new TypeError('payloads must be an array or another iterable; for one payload, use submit');
-	}
-	const calls = Array.from(payloads, (payload) => {
+	const calls = Array.from(checkList(payloads), (payload) => {
 		const options = { ...common, ...each?.(payload) };
 		return /** @type {Submission} */ ({ ...contentOf(payload, options), options: optionsOf(options).filter(([, value]) => (value ?? '') !== '') });
 	});
@@ -62,6 +59,14 @@ async function submitAll(via, name, payloads, { each, attributes = {}, type, rec
 		throw Object.assign(/** @type {Error} */ (err), { ids: calls.map((_, i) => receipts[i]?.id || undefined) });
 	}
 	return receipt ? receipts : receipts.map(({ id }) => id);
+}
+
+/** @type {(payloads: Iterable<unknown>) => Iterable<unknown>} */
+function checkList(payloads) {
+	if (typeof payloads !== 'object' || payloads instanceof Uint8Array || !(Symbol.iterator in payloads)) {
+		throw new TypeError('payloads must be an array or another iterable; for one payload, use submit');
+	}
+	return payloads;
 }
 
 /**
@@ -295,4 +300,4 @@ function newFunction(client, name) {
 	};
 }
 
-module.exports = { Group, Selection, cancel, newFunction, status, submitAll, wait };
+module.exports = { Group, Selection, cancel, checkList, newFunction, status, submitAll, wait };

@@ -23,6 +23,7 @@ class Context {
 		this.lastAttempt = fields.lastAttempt ?? false;
 		this.app = fields.app ?? '';
 		this.function = fields.function ?? '';
+		this.task = fields.task ?? '';
 		this.version = fields.version ?? 0;
 		this.node = fields.node ?? '';
 		this.deadline = fields.deadline;

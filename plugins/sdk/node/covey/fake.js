@@ -3,7 +3,7 @@
 
 const { Context } = require('./context.js');
 const { CoveyError, platformError } = require('./errors.js');
-const { decode, encode } = require('./invoke.js');
+const { decode, encode, isEager } = require('./invoke.js');
 const { callOptions, maxDelayMillis, maxGroup, maxKey, maxVersionDelayMillis, priorities, states } = require('./options_gen.js');
 const { checkAttributes } = require('./packed.js');
 const { cut, withJSON, withReceipt } = require('./remote.js');
@@ -18,6 +18,7 @@ const shared = require('./shared.js');
 
 const day = 24 * 3600 * 1000;
 const maxBody = 6 << 20; // the default of --max-body
+const maxRuns = 10_000; // ends a task that submits itself for ever
 
 class FakeCluster {
 	/** @type {Fields[]} */
@@ -48,7 +49,7 @@ class FakeCluster {
 		shared.fake = this.#outer;
 	}
 
-	run(limit = 10_000) {
+	run(limit = maxRuns) {
 		return this.#runAll(() => true, limit);
 	}
 
@@ -65,10 +66,11 @@ class FakeCluster {
 		case 'invoke':
 			return this.#invoke(target, request);
 		case 'submit':
+			return this.#confirm(withReceipt(this.#accept(context, op, target, request)));
 		case 'send':
 			return withReceipt(this.#accept(context, op, target, request));
 		case 'submit-all':
-			return withJSON(this.#submitAll(context, target, request.body));
+			return this.#confirm(withJSON(this.#submitAll(context, target, request)));
 		case 'progress':
 			return this.#progress(context, request.body);
 		case 'status':
@@ -99,11 +101,31 @@ class FakeCluster {
 		return this.#stores.serve(op, target, request);
 	}
 
+	/**
+	 * Resolves to the reply to a submission. With COVEY_EAGER, the tasks that wait run first.
+	 * @type {(reply: Reply) => Promise<Reply>}
+	 */
+	async #confirm(reply) {
+		if (isEager()) {
+			await this.#runAll((call) => this.#taskOf(call.target) !== undefined, maxRuns);
+		}
+		return reply;
+	}
+
+	/**
+	 * Returns the task that a target names, unless the test has given a function of that name.
+	 * @type {(target: string) => import('./tasks.js').Declaration | undefined}
+	 */
+	#taskOf(target) {
+		return this.#handlers.has(functionOf(target)) ? undefined : shared.tasks?.get(functionOf(target));
+	}
+
 	/** @type {(op: string, target: string) => void} */
 	#need(op, target) {
 		const isCall = op === 'invoke' || op === 'submit';
 		demand(!isCall || !target.includes('/'), 'a name cannot contain a slash; for another app, write NAME@APP');
-		if (!(isCall ? this.#handlers.has(functionOf(target)) : this.#sources.has(target))) {
+		const exists = isCall ? this.#handlers.has(functionOf(target)) || this.#taskOf(target) : this.#sources.has(target);
+		if (!exists) {
 			throw platformError('NotFound', `the test's cluster has no ${target}`);
 		}
 	}
@@ -163,8 +185,8 @@ class FakeCluster {
 		return { id: call.id, duplicate: false };
 	}
 
-	/** @type {(context: any, target: string, packed: Buffer) => Fields} */
-	#submitAll(context, target, packed) {
+	/** @type {(context: any, target: string, request: Request) => Fields} */
+	#submitAll(context, target, { body: packed, options: common }) {
 		this.#need('submit', target);
 		let at = packed.indexOf('\n') + 1;
 		const { attributes, calls } = JSON.parse(packed.toString('utf8', 0, at));
@@ -172,7 +194,7 @@ class FakeCluster {
 		const refused = [];
 		const receipts = /** @type {Fields[]} */ (calls).map((call) => {
 			const own = [...callOptions].filter(([, { field }]) => field in call).map(([name, { field }]) => [name, call[field]]);
-			const request = { body: packed.subarray(at, at += call.size), contentType: call.content_type, options: { ...attributes, ...Object.fromEntries(own) } };
+			const request = { body: packed.subarray(at, at += call.size), contentType: call.content_type, options: { ...common, ...attributes, ...Object.fromEntries(own) } };
 			try {
 				return this.#accept(context, 'submit', target, request);
 			} catch (err) {
@@ -298,7 +320,7 @@ class FakeCluster {
 	async #finish(wanted) {
 		const last = new Map(this.calls.map((call, i) => [wanted(call) && laneOf(call), i]));
 		const earlier = new Set(this.calls.filter((call, i) => i < (last.get(laneOf(call)) ?? 0)));
-		await this.#runAll((call) => wanted(call) || earlier.has(call), 10_000);
+		await this.#runAll((call) => wanted(call) || earlier.has(call), maxRuns);
 		await Promise.all(this.calls.filter((call) => wanted(call) && call.status === 'running').map((call) => this.#find(call.id).ended));
 	}
 
@@ -334,13 +356,15 @@ class FakeCluster {
 	/** @type {(call: Fields) => Promise<void>} */
 	#execute(call) {
 		const record = this.#find(call.id);
-		const handler = this.#handlers.get(functionOf(call.target));
+		const task = this.#taskOf(call.target);
+		/** @type {Handler | undefined} */
+		const handler = task ? (_, context) => task.run(context) : this.#handlers.get(functionOf(call.target));
 		if (!handler) {
 			throw new Error(`the test runs a call of ${call.target}, but has given fakeCluster no handler for it`);
 		}
 		call.status = 'running';
 		call.attempts++;
-		record.ended = answer(call, record.request, handler).then((output) => {
+		record.ended = answer(call, record.request, handler, task?.settings.name).then((output) => {
 			record.output = output;
 			return { status: 'succeeded' };
 		}, (err) => ({ status: 'failed', error: asReported(err) })).then((outcome) => {
@@ -413,10 +437,11 @@ const withoutOptions = (options) => Object.fromEntries(Object.entries(options).f
 /** @type {(request: Request) => unknown} */
 const payloadOf = ({ body, contentType }) => body.length === 0 && ['', 'application/json'].includes(contentType) ? {} : decode(body, contentType);
 
-/** @type {(call: Fields, request: Request, handler: Handler) => Promise<Reply>} */
-async function answer(call, request, handler) {
+/** @type {(call: Fields, request: Request, handler: Handler, task?: string) => Promise<Reply>} */
+async function answer(call, request, handler, task) {
 	const { id: requestId, group, attributes } = call;
-	const context = new Context({ requestId, function: call.target, contentType: request.contentType, group, attributes, payload: request.body });
+	const { body: payload, contentType, options: { 'covey-trace': trace } } = request;
+	const context = new Context({ requestId, function: call.target, task, contentType, trace, group, attributes, payload });
 	const result = await shared.storage.run(context, () => handler(payloadOf(request), context));
 	let output;
 	try {

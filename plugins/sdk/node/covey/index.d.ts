@@ -47,6 +47,8 @@ export class Context {
 	readonly lastAttempt: boolean;
 	readonly app: string;
 	readonly function: string;
+	/** The name of the task that runs, or "" in a function with one handler. */
+	readonly task: string;
 	readonly version: number;
 	/** The id of the node that runs the call. */
 	readonly node: string;
@@ -353,6 +355,103 @@ export interface TypedFunction<In, Out> {
 /** Names a function and its types once. The types are not checked at run time. */
 export function newFunction<In = Payload, Out = any>(name: string): TypedFunction<In, Out>;
 
+/** A task's settings. covey.yaml can override them. Durations are in milliseconds. */
+export interface TaskOptions {
+	timeout?: number;
+	/** How often a submitted call is tried, including the first time. */
+	attempts?: number;
+	/** The pause before the first retry. Later pauses grow up to `maxBackoff`. */
+	minBackoff?: number;
+	maxBackoff?: number;
+	/** A submitted call that has not succeeded after this long becomes a dead letter. */
+	maxAge?: number;
+	/** The most calls per second, in the whole cluster. */
+	rate?: number;
+	/** The most calls that run at once. */
+	maxConcurrency?: number;
+	/** This and the next limit each group of the task's calls. */
+	groupRate?: number;
+	groupMaxConcurrency?: number;
+	/** Among the tasks of a function, a higher priority gets the next free place. */
+	priority?: Priority;
+	/** Gives each call an instance of its own. */
+	job?: boolean;
+	/** Calls the task without an input, by an expression such as "0 3 * * *". */
+	schedule?: string;
+	/** The schedule's time zone, such as "Europe/Berlin". */
+	zone?: string;
+}
+
+/** A schema of zod, valibot or another library that implements https://standardschema.dev. */
+export interface Schema<In = unknown, Parsed = In> {
+	readonly '~standard': {
+		readonly validate: (value: unknown) => unknown;
+		readonly types?: { readonly input: In; readonly output: Parsed } | undefined;
+	};
+}
+
+/** What JSON makes of a value. A Date, for example, becomes a string. */
+export type AsJSON<T> =
+	unknown extends T ? T :
+	T extends { toJSON(): infer J } ? J :
+	T extends (...args: never[]) => unknown ? undefined :
+	T extends object ? { [K in keyof T]: AsJSON<T[K]> } : T;
+
+/** What a caller gets if a handler returns T. */
+export type Result<T> = unknown extends T ? T : T extends void ? null : T extends Uint8Array | ArrayBuffer ? Buffer : AsJSON<T>;
+
+export type TaskSubmitOptions = Omit<SubmitOptions, 'contentType'>;
+export type TaskSubmitAllOptions<In> = Omit<SubmitAllOptions<In>, 'contentType'>;
+
+/** The typed calls of a task. They work in a function and in any other program, as the module's functions of the same names do. */
+export interface Task<In, Out> {
+	readonly name: string;
+	/** Rejects with "InvalidInput" if the input does not fit the schema, or would not arrive as it is. */
+	readonly submit: {
+		(input: In, options: TaskSubmitOptions & WithReceipt): Promise<Receipt>;
+		(input: In, options?: TaskSubmitOptions): Promise<string>;
+	};
+	/** Stores no call if any input is invalid. */
+	readonly submitAll: {
+		(inputs: Iterable<In>, options: TaskSubmitAllOptions<In> & WithReceipt): Promise<Receipt[]>;
+		(inputs: Iterable<In>, options?: TaskSubmitAllOptions<In>): Promise<string[]>;
+	};
+	readonly wait: (id: string, options?: WaitOptions) => Promise<Result<Out>>;
+}
+
+export type TaskHandler<In, Out> = (input: In, context: Context) => Out | Promise<Out>;
+
+/**
+ * Declares a task with a schema. That gives the types, checks each submission and each call, and restores dates and BigInts.
+ * A call that does not fit fails with "InvalidInput", without a retry.
+ */
+export function task<In, Parsed, Out>(
+	name: string, options: TaskOptions & { schema: Schema<In, Parsed> }, handler: TaskHandler<Parsed, Out>,
+): Task<In, Out>;
+export function task<In = void, Out = void>(name: string, options: TaskOptions & { schema?: undefined }, handler: TaskHandler<In, Out>): Task<In, Out>;
+/**
+ * Declares a task. A function with `handler: tasks` serves every task that its modules declare while they load.
+ * Without a schema, the input may hold only what JSON keeps as it is.
+ */
+export function task<In = void, Out = void>(name: string, handler: TaskHandler<In, Out>): Task<In, Out>;
+
+/** Each hook calls `next` to go on, and returns its result. It may first change the inputs and the options. */
+export interface Middleware {
+	/** Runs once around each `submit` or `submitAll` of a task. */
+	submit?: (
+		submission: { readonly task: string; inputs: unknown[]; options: TaskSubmitOptions & { attributes: Record<string, unknown> } },
+		next: () => Promise<unknown>,
+	) => Promise<unknown>;
+	/** Runs around each call of a task. */
+	run?: (call: { readonly task: string; input: unknown; readonly context: Context }, next: () => Promise<unknown>) => Promise<unknown>;
+}
+
+/**
+ * Adds middleware to all tasks of the process. The first that is added is the outermost. It replaces any of the same name,
+ * so a module that is loaded twice adds it once.
+ */
+export function use(name: string, middleware: Middleware): void;
+
 export interface ClientOptions {
 	/** One or more nodes, as "host:port" or URLs. The default is COVEY_ADDR, and else those of the login that COVEY_CONTEXT names. */
 	address?: string | string[];
@@ -418,8 +517,9 @@ export interface FakeCluster {
 /**
  * Creates a cluster in memory. Until it is closed, it serves the module's functions and every Client.
  * `functions` maps names to handlers, or lists names whose calls the test will not run. `sources` lists queues, tables and the like, as in "table/totals".
- * It refuses other names, and whatever exceeds a cluster's default limits. A submitted call runs once, when the test calls `run` or
- * waits for it. Delays take no time.
+ * It also knows every task that the process has declared. It refuses other names, and whatever exceeds a cluster's default limits.
+ * A submitted call runs once, when the test calls `run` or waits for it.
+ * With COVEY_EAGER=1, a task's call runs before `submit` resolves. Delays take no time.
  */
 export function fakeCluster(options?: { functions?: Record<string, Handler<any, any>> | string[]; sources?: string[] }): FakeCluster;
 

@@ -44,8 +44,10 @@ const {
 	bucket, bus, cancel, group, invoke, newFunction, queue, select, status, stream, submit, submitAll, table, topic, wait,
 } = operationsOn(undefined);
 const fakeCluster = (options) => new (require('./fake.js').FakeCluster)(options);
+const task = (name, options, handler) => require('./tasks.js').task(name, options, handler);
+const use = (name, hooks) => require('./tasks.js').use(name, hooks);
 
 module.exports = {
 	Client, Context, CoveyError, bucket, bus, cancel, current, fakeCluster, group, invoke, log, newFunction, progress, queue, select,
-	status, stream, submit, submitAll, table, testContext, topic, wait, withContext,
+	status, stream, submit, submitAll, table, task, testContext, topic, use, wait, withContext,
 };

@@ -3,6 +3,6 @@ import covey from './index.js';
 
 export const {
 	Client, Context, CoveyError, bucket, bus, cancel, current, fakeCluster, group, invoke, log, newFunction, progress, queue, select,
-	status, stream, submit, submitAll, table, testContext, topic, wait, withContext,
+	status, stream, submit, submitAll, table, task, testContext, topic, use, wait, withContext,
 } = covey;
 export default covey;

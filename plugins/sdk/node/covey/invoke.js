@@ -133,9 +133,18 @@ function rethrowRounding(err) {
 
 const emptyBody = { body: new Uint8Array(0), contentType: 'application/json' };
 
+/**
+ * Reports whether a submitted task runs at once, in this process.
+ * @returns {boolean}
+ */
+const isEager = () => process.env.COVEY_EAGER === '1';
+
 // backend returns what serves the operations of a Client with that cluster, or of the module if it is undefined.
 // It has ask, as shared.host does.
 function backend(remote, context, what) {
+	if (!shared.fake && isEager()) {
+		return new (require('./fake.js').FakeCluster)(); // It stays open.
+	}
 	const found = shared.fake ?? remote ?? shared.host;
 	if (found) {
 		return found;
@@ -210,4 +219,4 @@ function decodeReply({ body, contentType }) {
 	}
 }
 
-module.exports = { backend, checkOptions, checkText, decode, decodeReply, encode, invoke, parseText, parseValue, within };
+module.exports = { backend, checkOptions, checkText, decode, decodeReply, encode, invoke, isEager, parseText, parseValue, within };

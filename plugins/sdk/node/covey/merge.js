@@ -9,7 +9,7 @@ const { maxBody, maxBytes, maxCalls } = require('./options_gen.js');
 /**
  * @typedef {import('./packed.js').Receipt} Receipt
  * @typedef {{
- *   app: string, target: string, body: Buffer, options: Record<string, string>,
+ *   app: string, target: string, body: Buffer, options: Record<string, string>, trace?: string,
  *   deadline: number, progress: number, submit(all: any[]): Promise<(Receipt | Error)[]>,
  * }} Operation
  * @typedef {{ operation: Operation, cost: number, keys: string[], resolve: (receipt: Receipt) => void, reject: (err: unknown) => void, timer?: NodeJS.Timeout }} Call
@@ -125,7 +125,8 @@ class Line {
 		for (let bytes = 0; end < this.#waiting.length && end - first < maxCalls; end++) {
 			const { cost, keys, operation } = this.#waiting[end];
 			bytes += cost;
-			const isApart = bytes > maxBytes || Math.abs(operation.deadline - this.#waiting[first].operation.deadline) > deadlineSpreadMs;
+			const { deadline, trace } = this.#waiting[first].operation; // A request has only one of each.
+			const isApart = bytes > maxBytes || Math.abs(operation.deadline - deadline) > deadlineSpreadMs || operation.trace !== trace;
 			if ((end > first && isApart) || keys.some((key) => this.#held.has(key))) {
 				break;
 			}

@@ -20,6 +20,10 @@ async function ask(remote, op, target, { body, contentType }, options = [], sign
 	if (Object.hasOwn(context ?? {}, 'platform')) {
 		reply = await context.platform(op, target, Buffer.from(body), Object.fromEntries(attributes)); // A test stub.
 	} else {
+		const trace = op.startsWith('submit') && require('./telemetry.js').currentTrace();
+		if (trace) {
+			attributes.push(['covey-trace', trace]);
+		}
 		reply = await backend(remote, context, `${op} ${target}`).ask(context, op, target, body, { contentType, attributes, signal, timeout });
 	}
 	return { body: Buffer.from(reply.body ?? ''), contentType: reply.contentType ?? '', metadata: Object.fromEntries(reply.attributes ?? []) };

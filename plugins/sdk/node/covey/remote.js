@@ -105,6 +105,10 @@ class Operation {
 			if (name === 'covey-no-group') { // Only a function's calls inherit a group.
 				continue;
 			}
+			if (name === 'covey-trace') {
+				this.trace = value;
+				continue;
+			}
 			this.options[name] = value;
 			if (name === 'covey-retry-id') {
 				this.retryId = value;
@@ -116,7 +120,7 @@ class Operation {
 
 	/** @param {Request} request */
 	perform(request) {
-		return this.transport.perform(request, this.signal);
+		return this.transport.perform(this.trace ? { ...request, headers: { ...request.headers, Traceparent: this.trace } } : request, this.signal);
 	}
 
 	/**

@@ -19,9 +19,13 @@ if (!globalThis[key]) {
 		//   ask(context, op, target, body, { contentType, signal, attributes }) → Promise<{ body, contentType, attributes }>
 		//   write(line), which writes a log line
 		//   exactValues, which is true unless the version was deployed without them
+		//   declare(declaration), which takes each task while a function with tasks loads, and is otherwise undefined
 		host: undefined,
 		// fake is the open fakeCluster, if any. It has ask too.
 		fake: undefined,
+		// tasks.js makes these two maps, by name. A copy of an earlier release does not know them.
+		tasks: undefined,
+		middleware: undefined,
 	};
 	Object.defineProperty(globalThis, key, { value: shared });
 }
