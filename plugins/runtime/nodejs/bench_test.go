@@ -24,6 +24,8 @@ var benchFunctions = map[string]map[string]string{
 		export const handler = async (event) => ({ hello: createHash('sha256').update(event.name).digest('hex') });`},
 }
 
+const benchPayload = `{"name":"quail","and":["some","more"],"n":17,"text":"a hundred bytes of JSON or so, as is usual"}`
+
 // settled waits until a prewarmed process stops using CPU.
 func settled(b *testing.B, i *instance) {
 	b.Helper()
@@ -122,7 +124,7 @@ func BenchmarkCalls(b *testing.B) {
 		b.Run(fmt.Sprint(callers), func(b *testing.B) {
 			i := prewarm(b, plugins.ConnConfig{})
 			i.load(b, plugins.Setup{Code: writeDir(b, benchFunctions["cjs"])})
-			call := plugins.Call{Body: []byte(`{"name":"quail","and":["some","more"],"n":17,"text":"a hundred bytes of JSON or so, as is usual"}`)}
+			call := plugins.Call{Body: []byte(benchPayload)}
 			for range 5000 {
 				if _, _, err := i.invoke(b, call); err != nil {
 					b.Fatal(err)
@@ -148,6 +150,48 @@ func BenchmarkCalls(b *testing.B) {
 			wg.Wait()
 		})
 	}
+}
+
+// BenchmarkTaskCalls compares the CPU time that an instance takes for a call of one of 40 tasks with that for a call of a function.
+func BenchmarkTaskCalls(b *testing.B) {
+	code := writeDir(b, map[string]string{
+		"index.js": benchFunctions["cjs"]["index.js"],
+		"tasks.js": "for (let n = 0; n < 40; n++) require('covey').task(`task-${n}`, async (event) => ({ hello: event.name }));",
+	})
+	instances := []*instance{startTasks(b, "index.handler", code, plugins.ConnConfig{}), startTasks(b, "tasks", code, plugins.ConnConfig{})}
+	calls := []plugins.Call{taskCall("", benchPayload), taskCall("task-17", benchPayload)}
+	callBoth := func() { // in turns, so that other load on the machine slows both alike
+		for n, i := range instances {
+			if _, _, err := i.invoke(b, calls[n]); err != nil {
+				b.Fatal(err)
+			}
+		}
+	}
+	for range 5000 {
+		callBoth()
+	}
+	function, task := -cpuTime(b, instances[0]), -cpuTime(b, instances[1])
+	for b.Loop() {
+		callBoth()
+	}
+	function += cpuTime(b, instances[0])
+	task += cpuTime(b, instances[1])
+	b.ReportMetric(function/float64(b.N), "cpu-ns/function")
+	b.ReportMetric(task/float64(b.N), "cpu-ns/task")
+	b.ReportMetric(task/function, "task/function")
+}
+
+// cpuTime returns the nanoseconds for which a process's main thread has run.
+func cpuTime(b *testing.B, i *instance) (ns float64) {
+	b.Helper()
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/schedstat", i.Pid()))
+	if err == nil {
+		_, err = fmt.Sscan(string(stat), &ns)
+	}
+	if err != nil {
+		b.Fatal(err)
+	}
+	return ns
 }
 
 // BenchmarkLarge measures 6 MiB in and out.

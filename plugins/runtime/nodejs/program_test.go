@@ -56,7 +56,7 @@ func goldens(t *testing.T) map[string]string {
 			Node: "node-7", ContentType: "application/json", Trace: "00-4bf9", Depth: 3,
 			Attributes: frame.Attributes{{Name: "http.method", Value: "PUT"}, {Name: "http.method", Value: "GET"}},
 
-			LargeOutput: true, InputFile: "/dev/payloads/a", Postponements: 3, LastAttempt: true,
+			LargeOutput: true, InputFile: "/dev/payloads/a", Postponements: 3, LastAttempt: true, Task: "resize",
 		},
 		"greeting": &frame.Greeting{
 			MinVersion: 1, MaxVersion: 2, Window: 1 << 20, MaxBody: 1 << 33, Agent: "test/1",

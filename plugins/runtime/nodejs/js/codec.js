@@ -157,7 +157,7 @@ function readInvoke(r) {
 		requestId, attempt, remaining,
 		app: r.string(), function: r.string(), version: r.uint(), node: r.string(), contentType: r.string(),
 		trace: r.string(), depth: r.uint(), attributes: r.attributes(), largeOutput: r.uint() !== 0, inputFile: r.string(),
-		runs: attempt + r.uint(), lastAttempt: r.uint() !== 0,
+		runs: attempt + r.uint(), lastAttempt: r.uint() !== 0, task: r.string(),
 	};
 }
 

@@ -8,9 +8,9 @@ const maxPayload = 1 << 20;
 
 const types = {
 	hello: 1, ready: 2, invoke: 3, chunk: 4, credit: 5, cancel: 6, result: 7, error: 8, refused: 9, hostCall: 10, hostReply: 11,
-	drain: 12, setup: 13, ping: 14, pong: 15,
+	drain: 12, setup: 13, ping: 14, pong: 15, tasks: 17,
 };
-const lastType = types.pong;
+const lastType = types.pong; // that a node sends
 
 const flags = { more: 1, stream: 2, end: 4, bulk: 8, reply: 16, serial: 32, notice: 64 };
 

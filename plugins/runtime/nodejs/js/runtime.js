@@ -141,6 +141,9 @@ class Runtime {
 	}
 
 	ready() {
+		if (this.handler?.declaredTasks) {
+			this.session.output.message(types.tasks, 0, null, JSON.stringify(this.handler.declaredTasks));
+		}
 		this.session.output.ready(this.handler?.workersModule === true ? 0 : flags.serial);
 		this.#ready = true;
 		for (const call of this.#held.splice(0)) {
@@ -180,8 +183,13 @@ class Runtime {
 		}
 		if (this.handler?.background?.size > 0) { // see worker.js
 			Promise.all(this.handler.background).then(() => this.idle());
+			return;
+		}
+		const exit = () => this.session.output.drained(() => this.#hooks.exit(0));
+		if (this.handler?.declaredTasks) {
+			require('./covey/telemetry.js').flush().then(exit);
 		} else {
-			this.session.output.drained(() => this.#hooks.exit(0));
+			exit();
 		}
 	}
 
@@ -230,7 +238,8 @@ class Runtime {
 		const ask = (context, op, target, body, { contentType, signal, remaining = Infinity, attributes = [] }) => {
 			return this.session.hostCall({
 				requestId: context?.requestId ?? '', op, target, contentType,
-				attributes: context?.trace ? [...attributes, ['covey-trace', context.trace]] : attributes,
+				// The node takes the last trace, so that of the SDK's active span overrides the call's.
+				attributes: context?.trace ? [['covey-trace', context.trace], ...attributes] : attributes,
 				remaining: remaining === Infinity ? 0 : Math.max(remaining, 0.001),
 			}, body, signal);
 		};

@@ -25,7 +25,7 @@ const setup = {
 const invoke = {
 	requestId: 'r-1', attempt: 2, remaining: 1500.001, app: 'default', function: 'vögel', version: 300, node: 'node-7',
 	contentType: 'application/json', trace: '00-4bf9', depth: 3, largeOutput: true, inputFile: '/dev/payloads/a', attributes: [['http.method', 'PUT'], ['http.method', 'GET']],
-	runs: 5, lastAttempt: true,
+	runs: 5, lastAttempt: true, task: 'resize',
 };
 const greeting = { minVersion: 1, maxVersion: 2, window: 1 << 20, maxBody: 2 ** 33, agent: 'test/1', attributes: [['bulk', '0']] };
 const failure = { kind: 1, type: 'NotFound', message: 'kein Vogel 🐦', stack: 'a\nb' };
