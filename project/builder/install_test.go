@@ -209,6 +209,25 @@ func TestIntegrationTypeScriptRunsWithItsPackages(t *testing.T) {
 	}
 }
 
+func TestIntegrationModulesWithTasksShareOneBundle(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	testenv.Program(t, "node")
+	code, _ := makeFor(t, testenv.Tree(t, map[string]string{
+		"covey.yaml":           "handler: tasks:mail,src/images",
+		"package.json":         `{"sideEffects": false}`,
+		"db.js":                "console.log('db')",
+		"mail.js":              "require('./db.js'); console.log('mail')",
+		"src/images/index.ts":  "import './resize'",
+		"src/images/resize.ts": "import '../../db.js'; console.log('resize' as string)",
+	}))
+	cmd := exec.CommandContext(t.Context(), "node", "-e", "import('./mail.mjs').then(() => require('./src/images/index.cjs'))")
+	cmd.Dir = unzip(t, code.Artifacts[0])
+	if out, err := cmd.CombinedOutput(); string(out) != "db\nmail\nresize\n" || project.Exists(cmd.Dir+"/mail.js") {
+		t.Errorf("%+v: %s, %v", code, out, err)
+	}
+}
+
 func TestDevelopersFilesAreLeftOut(t *testing.T) {
 	t.Parallel()
 	code, output := makeFor(t, testenv.Tree(t, map[string]string{
