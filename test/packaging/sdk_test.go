@@ -27,7 +27,7 @@ func TestIntegrationPythonFunctionUsesTheWheel(t *testing.T) {
 	}
 	dir := project(t, "python")
 	run(t, dir, python, "-m", "pip", "install", "--no-index", "--find-links", testenv.Dependency(t, "client-wheels"), "--target", "site", packaged(t, "*.whl"))
-	expect(t, run(t, dir, python, "-m", "unittest"), "Ran 2 tests")
+	expect(t, run(t, dir, python, "-m", "unittest"), "Ran 3 tests")
 	// With --strict, mypy also fails if a line that expects a type error has none.
 	run(t, dir, python, "-m", "mypy", "--strict", "--python-version", "3.9", "main.py", "test_main.py")
 	// stubtest compares the declared types with the code.

@@ -26,6 +26,27 @@ func TestIntegrationUnits(t *testing.T) {
 	}
 }
 
+// TestIntegrationLibraries runs the tests of what tasks join: django.tasks and its backport, pydantic, Sentry and OpenTelemetry.
+func TestIntegrationLibraries(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	packages := testenv.Dependency(t, "tasks-python")
+	for _, file := range []string{"test_django.py", "test_pydantic.py", "test_telemetry.py"} {
+		unittest(t, interpreter, packages, "-s", "tests/libraries", "-p", file)
+	}
+	unittest(t, testenv.Dependency(t, "django6")+"/bin/python", "", "-s", "tests/libraries", "-p", "test_django.py")
+}
+
+func unittest(t *testing.T, python, packages string, discover ...string) {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), python, append([]string{"-B", "-m", "unittest", "discover"}, discover...)...)
+	cmd.Env = []string{"HOME=" + t.TempDir(), "PYTHONPATH=" + packages}
+	out, err := cmd.CombinedOutput()
+	if err != nil || strings.Contains(string(out), "Ran 0 tests") {
+		t.Errorf("%v: %v\n%s", cmd.Args, err, out)
+	}
+}
+
 func TestFilesHoldThePackage(t *testing.T) {
 	t.Parallel()
 	names, err := fs.Glob(python.Files(), "covey/*.py")

@@ -1,6 +1,13 @@
 """The Python SDK for Covey: for functions, and for the programs that call them.
 
-A function is a callable that gets an event and the call's context::
+A task is a function that runs in the background, and any program submits it with typed arguments::
+
+    @covey.task(attempts=5)
+    def process_report(report_id: int, force: bool = False) -> int: ...
+
+    process_report.submit(7, force=True)
+
+A function with one handler is a callable that gets an event and the call's context::
 
     import covey
 
@@ -24,6 +31,7 @@ from ._log import LogHandler
 from ._platform import Bucket, Item, Source, Store, ainvoke, asubmit, bucket, bus, invoke, queue, stream, submit, table, topic
 
 __all__ = [
+    "Arguments",
     "Bucket",
     "CallID",
     "Cancelled",
@@ -41,10 +49,14 @@ __all__ = [
     "Selection",
     "Source",
     "Store",
+    "Submission",
+    "Task",
     "Timeout",
     "acancel",
     "ainvoke",
     "aprogress",
+    "around_call",
+    "around_submit",
     "as_file",
     "astatus",
     "asubmit",
@@ -65,6 +77,7 @@ __all__ = [
     "submit",
     "submit_all",
     "table",
+    "task",
     "topic",
     "wait",
 ]
@@ -77,9 +90,16 @@ def __getattr__(name):
         from ._map import map
 
         return map
-    if name in __all__:  # These are loaded late for the same reason.
+    if name not in __all__:
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    # The others are loaded late for the same reason.
+    if name in ("Arguments", "Task", "task"):
+        from . import _tasks as home
+    elif name in ("Submission", "around_call", "around_submit"):
+        from . import _middleware as home
+    else:
         from . import _calls
 
-        globals()[name] = getattr(_calls.module, name, None) or getattr(_calls, name)
-        return globals()[name]
-    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        home = _calls.module if hasattr(_calls.module, name) else _calls
+    globals()[name] = getattr(home, name)
+    return globals()[name]

@@ -6,12 +6,15 @@ import logging
 import os
 import threading
 from collections.abc import AsyncIterator, Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager
+from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Any, Literal, TypedDict, TypeVar
+from typing import Any, Generic, Literal, TypedDict, TypeVar, overload
 
-from typing_extensions import Self, TypeAlias, Unpack
+from typing_extensions import ParamSpec, Self, TypeAlias, Unpack
 
 __all__ = [
+    "Arguments",
     "Bucket",
     "CallID",
     "Cancelled",
@@ -29,10 +32,14 @@ __all__ = [
     "Selection",
     "Source",
     "Store",
+    "Submission",
+    "Task",
     "Timeout",
     "acancel",
     "ainvoke",
     "aprogress",
+    "around_call",
+    "around_submit",
     "as_file",
     "astatus",
     "asubmit",
@@ -53,6 +60,7 @@ __all__ = [
     "submit",
     "submit_all",
     "table",
+    "task",
     "topic",
     "wait",
 ]
@@ -60,6 +68,11 @@ __version__: str
 
 _Handler = TypeVar("_Handler", bound=Callable[..., object])
 _Payload = TypeVar("_Payload")
+_P = ParamSpec("_P")
+_Result = TypeVar("_Result", covariant=True)
+_Around: TypeAlias = Iterator[object] | AbstractContextManager[object]
+_OfSubmit = TypeVar("_OfSubmit", bound=Callable[[Submission], _Around])
+_OfCall = TypeVar("_OfCall", bound=Callable[[Context, dict[str, Any]], _Around])
 _Seconds: TypeAlias = float | timedelta
 _Priority = Literal["high", "normal", "low"]
 _State = Literal["waiting", "running", "succeeded", "failed", "cancelled"]
@@ -72,6 +85,34 @@ class _Conditions(TypedDict, total=False):
     since: datetime | None
     until: datetime | None
 
+class _Settings(TypedDict, total=False):
+    name: str | None
+    timeout: _Seconds | None
+    attempts: int | None
+    min_backoff: _Seconds | None
+    max_backoff: _Seconds | None
+    max_age: _Seconds | None
+    rate: float | None
+    max_concurrency: int | None
+    group_rate: float | None
+    group_max_concurrency: int | None
+    priority: _Priority | None
+    job: bool | None
+    schedule: str | None
+    zone: str | None
+
+class _Options(TypedDict, total=False):
+    group: str | None
+    priority: _Priority | None
+    key: str | None
+    dedup: str | None
+    replace: bool
+    delay: _Seconds | datetime | None
+    attributes: Mapping[str, object] | None
+    timeout: _Seconds | None
+    retry_id: str | None
+    client: Client | None
+
 class Context:
     request_id: str
     attempt: int
@@ -79,6 +120,7 @@ class Context:
     last_attempt: bool
     app: str
     function: str
+    task: str
     version: int
     node: str
     content_type: str
@@ -94,6 +136,7 @@ class Context:
         last_attempt: bool = False,
         app: str = "default",
         function: str = "",
+        task: str = "",
         version: int = 0,
         node: str = "",
         content_type: str = "",
@@ -364,6 +407,33 @@ class Client:
     def stream(self, name: str) -> Source: ...
     def table(self, name: str) -> Store: ...
     def bucket(self, name: str) -> Bucket: ...
+
+class Arguments(dict[str, Any]): ...
+
+class Task(Generic[_P, _Result]):
+    name: str
+    def __init__(self, function: Callable[_P, _Result], declaration: Mapping[str, object]) -> None: ...
+    def __call__(self, /, *args: _P.args, **kwargs: _P.kwargs) -> _Result: ...
+    def options(self, **options: Unpack[_Options]) -> Self: ...
+    def bind(self, /, *args: _P.args, **kwargs: _P.kwargs) -> Arguments: ...
+    def submit(self, /, *args: _P.args, **kwargs: _P.kwargs) -> CallID: ...
+    async def asubmit(self, /, *args: _P.args, **kwargs: _P.kwargs) -> CallID: ...
+    def submit_all(self, calls: Iterable[Arguments], *, each: Callable[[Arguments], Mapping[str, Any]] | None = None) -> list[CallID]: ...
+    async def asubmit_all(self, calls: Iterable[Arguments], *, each: Callable[[Arguments], Mapping[str, Any]] | None = None) -> list[CallID]: ...
+
+@dataclass
+class Submission:
+    task: str
+    calls: list[dict[str, Any]]
+    options: dict[str, Any]
+    attributes: dict[str, object]
+
+@overload
+def task(function: Callable[_P, _Result], /, **settings: Unpack[_Settings]) -> Task[_P, _Result]: ...
+@overload
+def task(function: None = None, /, **settings: Unpack[_Settings]) -> Callable[[Callable[_P, _Result]], Task[_P, _Result]]: ...
+def around_submit(middleware: _OfSubmit) -> _OfSubmit: ...
+def around_call(middleware: _OfCall) -> _OfCall: ...
 
 # The module's functions are the methods of a Client.
 _module: Client

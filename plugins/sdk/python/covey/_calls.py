@@ -12,7 +12,7 @@ from ._errors import Cancelled, Error, NotFound, NotStarted, Timeout, function_e
 from ._host import CallID, Reply, encode
 from ._options_gen import MAX_BODY, MAX_BYTES, MAX_CALLS, PACKED_TYPE
 from ._packed import call_ids, check_attributes, pack, submission
-from ._platform import Operations, _call_id, _call_options, _millis, _options, _sync_and_async
+from ._platform import Operations, _call_id, _call_options, _millis, _options, _sync_and_async, _traced
 
 TYPE_CHECKING = False  # Importing typing would slow a function's first call.
 if TYPE_CHECKING:
@@ -84,11 +84,11 @@ class Client(Operations):
         try:
             for batch in _batches(calls):
                 if len(batch[0].body) > MAX_BODY:
-                    reply = yield "submit", name, batch[0].body, batch[0].content_type, batch[0].options(attributes)
+                    reply = yield "submit", name, batch[0].body, batch[0].content_type, [*batch[0].options(attributes), *_traced()]
                     ids.append(_call_id(reply))
                     continue
                 request = {"attributes": dict(_options(attributes)), "calls": [call.fields() for call in batch]}
-                answer = (yield "submit-all", name, pack(request, [call.body for call in batch]), PACKED_TYPE, ()).json()
+                answer = (yield "submit-all", name, pack(request, [call.body for call in batch]), PACKED_TYPE, _traced()).json()
                 ids += call_ids(answer)
                 refusals += answer.get("refused", ())
             if refusals:

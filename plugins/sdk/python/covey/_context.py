@@ -13,7 +13,7 @@ _event_lock = threading.Lock()
 def current():
     """Return the Context of the current call, or None outside a call.
 
-    Tasks and asyncio.to_thread inherit it. Threads started by the handler do not.
+    The tasks of asyncio and its to_thread inherit it. Threads started by the handler do not.
     """
     return _current.get()
 
@@ -47,6 +47,7 @@ class Context:
         "node",
         "request_id",
         "runs",
+        "task",
         "trace",
         "version",
         "_deadline",
@@ -71,6 +72,7 @@ class Context:
         last_attempt: bool = False,
         app="default",
         function="",
+        task: str = "",
         version=0,
         node="",
         content_type="",
@@ -91,6 +93,8 @@ class Context:
         """True if Covey will not retry an ordinary error from this run."""
         self.app = app
         self.function = function
+        self.task = task
+        """The name of the task, or empty in a function with one handler."""
         self.version = version
         self.node = node
         """The id of the node that runs the call."""

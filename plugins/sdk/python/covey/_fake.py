@@ -16,19 +16,20 @@ from dataclasses import dataclass, field
 from datetime import datetime, timezone
 from typing import Any
 
-from . import _host
+from . import _bridge, _host
 from ._context import Context, _current
 from ._errors import Error, NotFound
 from ._host import Reply, decode_payload, encode, receipt
 from ._options_gen import MAX_DELAY_MILLIS, MAX_GROUP, MAX_KEY, MAX_VERSION_DELAY_MILLIS, OPTIONS, PRIORITIES, STATES
 from ._packed import check_attributes
 from ._stores import Platform
+from ._tasks import Task, by_name
 
 Handler = Callable[[Any, Any], Any]
 
 _DAY = 24 * 3600
 _MAX_BODY = 6 << 20  # the default of --max-body
-_OPTIONS = {*OPTIONS, "covey-timeout", "covey-retry-id"}
+_OPTIONS = {*OPTIONS, "covey-timeout", "covey-retry-id", "covey-trace"}
 
 
 @dataclass
@@ -80,9 +81,15 @@ class Cluster:
     functions maps names to handlers, or lists names whose calls the test will not run. sources lists queues, tables and
     the like. It refuses other names, and whatever exceeds a cluster's default limits. A submitted call runs once, when
     the test calls run or waits for it. Delays take no time.
+
+    It also knows every task that the program has declared. With eager, each call of a task runs before its submission
+    returns, and no dedup drops it.
     """
 
-    def __init__(self, functions: Mapping[str, Handler | None] | Iterable[str] = (), sources: Iterable[str] = ()) -> None:
+    _runs_tasks = True
+
+    def __init__(self, functions: Mapping[str, Handler | None] | Iterable[str] = (), sources: Iterable[str] = (), *, eager: bool = False) -> None:
+        self._is_eager = eager
         self.calls: list[Call] = []
         """The submitted calls, in order."""
         self.invoked: list[Call] = []
@@ -119,11 +126,11 @@ class Cluster:
             return Reply(json.dumps(self._wait(op, target, request, context)).encode())
         if op == "submit" and context is None:
             check_attributes({name: value for name, value in options if name not in _OPTIONS})
+        if op in ("submit", "submit-all"):
+            return self._submit(op, target, request, context)
         with self._lock:
-            if op in ("submit", "send"):
+            if op == "send":
                 return receipt(*self._accept(op, target, request, context))
-            if op == "submit-all":
-                return Reply(json.dumps(self._submit_all(target, request, context)).encode())
             if op == "progress":
                 return self._progress(context, request)
             if op == "result":
@@ -133,7 +140,27 @@ class Cluster:
             return Reply(json.dumps(getattr(self, "_" + op.replace("-", "_"))(target, request)).encode())
 
     async def acall(self, op: str, target: str, body: bytes, content_type: str, context: Any, options: Sequence[tuple[str, str]] = ()) -> Reply:
-        return await asyncio.to_thread(self.call, op, target, body, content_type, context, options)
+        def work() -> Reply:
+            return self.call(op, target, body, content_type, context, options)
+
+        return await (_bridge.from_async(work) if self._is_eager else asyncio.to_thread(work))
+
+    def _submit(self, op: str, target: str, request: Reply, context: Any) -> Reply:
+        with self._lock:
+            first = len(self.calls)
+            if op == "submit":
+                reply = receipt(*self._accept(op, target, request, context))
+            else:
+                reply = Reply(json.dumps(self._submit_all(target, request, context)).encode())
+            due = self.calls[first:] if self._runs_at_once(target) else []
+            for call in due:
+                call.status = "running"
+        for call in due:
+            self._execute(call, self._handler_of(call))
+        return reply
+
+    def _runs_at_once(self, target: str) -> bool:
+        return self._is_eager and isinstance(self._handlers.get(target, by_name.get(target)), Task)
 
     def _new(self, target: str, request: Reply) -> Call:
         given = request.attributes
@@ -152,7 +179,8 @@ class Cluster:
         )
 
     def _need(self, op: str, target: str) -> None:
-        known = target.partition(":")[0] in self._handlers if op in ("invoke", "submit") else target in self._sources
+        name = target.partition(":")[0]
+        known = name in self._handlers or name in by_name if op in ("invoke", "submit") else target in self._sources
         _require(op not in ("invoke", "submit") or "/" not in target, "a name cannot contain a slash; for another app, write NAME@APP")
         if not known:
             raise NotFound(f"the test's cluster has no {target}")
@@ -180,7 +208,7 @@ class Cluster:
             _limit("the payload", len(request), _MAX_BODY)
             is_plain = not (call.group or call.replace or call.delay) and call.priority == "normal"
             _require(is_plain or target.startswith("queue/"), "only a queue takes a delay, a group, a priority or replace")
-        if call.dedup:
+        if call.dedup and not self._runs_at_once(target):
             scope = target.partition(":")[0], call.dedup
             earlier = self._by_dedup.get(scope)
             is_taken = earlier and earlier.status != "cancelled" and not earlier.cancelling
@@ -205,7 +233,7 @@ class Cluster:
         for fields in together["calls"]:
             body = payloads.read(fields.pop("size"))
             content_type = fields.pop("content_type")
-            options = {**together["attributes"], **{names[name]: value for name, value in fields.items()}}
+            options = {**request.attributes, **together["attributes"], **{names[name]: value for name, value in fields.items()}}
             try:
                 id_, is_duplicate = self._accept("submit", target, Reply(body, content_type, options), context)
             except Error as err:
@@ -349,7 +377,8 @@ class Cluster:
         return sorted(due, key=lambda call: (call.delay, PRIORITIES.index(call.priority)))
 
     def _handler_of(self, call: Call) -> Handler:
-        handler = self._handlers[call.target.partition(":")[0]]
+        name = call.target.partition(":")[0]
+        handler = self._handlers.get(name, by_name.get(name))
         if handler is None:
             raise RuntimeError(f"the test runs a call of {call.target}, but has given the Cluster no handler for it")
         return handler
@@ -357,9 +386,12 @@ class Cluster:
     def _execute(self, call: Call, handler: Handler) -> None:
         call.attempts += 1
         try:
-            # In a thread of its own, an async handler can have a loop even if the test has one.
-            with concurrent.futures.ThreadPoolExecutor(1) as pool:
-                call._output = pool.submit(contextvars.Context().run, _answer, call, handler).result()
+            if isinstance(handler, Task) and not _bridge.has_loop():  # This thread has the test's database transaction.
+                call._output = contextvars.Context().run(_answer, call, handler)
+            else:
+                # In a thread of its own, an async handler can have a loop even if the test has one.
+                with concurrent.futures.ThreadPoolExecutor(1) as pool:
+                    call._output = pool.submit(contextvars.Context().run, _answer, call, handler).result()
         except Exception as err:
             call.error = _as_reported(err)
         with self._lock:
@@ -372,14 +404,18 @@ def _answer(call: Call, handler: Handler) -> Reply:
     given = call._input
     attributes = {**call.attributes, "covey-group": call.group} if call.group else call.attributes
     context = Context(call.id, function=call.target, content_type=given.content_type, attributes=attributes, payload=bytes(given))
+    context.trace = given.attributes.get("covey-trace", "")
     _current.set(context)
     raw = getattr(handler, "__covey_raw__", False)
-    if raw:
+    if isinstance(handler, Task):
+        context.task = handler.name
+        output = handler._run(context)
+    elif raw:
         output = handler(io.BytesIO(given) if raw == "file" else bytes(given), context)
     else:
         output = handler(decode_payload(given, given.content_type), context)
     if inspect.iscoroutine(output):
-        output = asyncio.run(output)
+        output = _bridge.from_blocking(output)
     try:
         body, content_type = encode(output.read() if hasattr(output, "read") else output)
     except Exception as err:

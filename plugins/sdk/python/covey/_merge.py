@@ -30,6 +30,7 @@ class Operation(Protocol):
     body: bytes
     options: dict[str, str]
     deadline: float
+    trace: str
     progress: float  # when its default timeout began
 
     async def submit(self, operations: Sequence[Any], ids: list[str], is_repeat: bool) -> list[Reply | Error]: ...
@@ -72,13 +73,15 @@ class _Batch:
         self.has_ended = False
         self.outcomes: dict[_Call, Reply | Error] | None = None
         self.cost, self.deadline = 0, first.operation.deadline
+        self.trace = first.operation.trace  # A request has only one.
         self.keys: set[str] = set()  # ordering keys and idempotency keys, with which a later call must not overtake
         self.previous = previous  # the batch that it lingers for
         self.due = time.monotonic() + _LINGER
 
     def takes(self, call: _Call) -> bool:
         has_room = len(self.callers) < MAX_CALLS and self.cost + call.cost <= MAX_BYTES
-        return not self.sent and has_room and math.isclose(self.deadline, call.operation.deadline, rel_tol=0, abs_tol=_DEADLINE_SPREAD)
+        is_alike = self.trace == call.operation.trace and math.isclose(self.deadline, call.operation.deadline, rel_tol=0, abs_tol=_DEADLINE_SPREAD)
+        return not self.sent and has_room and is_alike
 
 
 class _Line:

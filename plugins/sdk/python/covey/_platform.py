@@ -3,6 +3,8 @@
 import functools
 import io
 import json
+import os
+import sys
 import time
 from base64 import b64decode
 
@@ -20,8 +22,21 @@ def _backend(remote):
     if found is None:
         from ._remote import from_environment
 
-        return from_environment()
+        found = from_environment()
+    if os.environ.get("COVEY_EAGER") == "1" and not getattr(found, "_runs_tasks", False):
+        from ._eager import Eager
+
+        return Eager(found)
     return found
+
+
+def _traced():
+    """Return the option that continues OpenTelemetry's current span, if the program has one."""
+    if "opentelemetry.trace" not in sys.modules:
+        return ()
+    from ._telemetry import traceparent
+
+    return _options(None, trace=traceparent())
 
 
 def _sync_and_async(steps):
@@ -369,7 +384,8 @@ class Operations:
         In a function, the current call's deadline applies too.
         """
         body, content_type = encode_payload(payload)
-        return (yield "invoke", name, body, content_type, () if timeout is None else _options(None, timeout=_millis(timeout)))
+        options = _traced() if timeout is None else [*_traced(), *_options(None, timeout=_millis(timeout))]
+        return (yield "invoke", name, body, content_type, options)
 
     invoke, ainvoke = _sync_and_async(_invoke)
 
@@ -392,6 +408,7 @@ class Operations:
         NotStarted means that the call is not stored, and an Error of the type OutcomeUnknown that it may be.
         """
         options = _call_options(attributes, group=group, priority=priority, key=key, delay=delay, dedup=dedup, replace=replace)
+        options += _traced()
         if timeout is not None or retry_id is not None:
             options += _options(None, timeout=_millis(timeout), **{"retry-id": retry_id})
         try:

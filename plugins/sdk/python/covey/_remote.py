@@ -105,6 +105,7 @@ class _Operation:
         self.settings, self.op, self.target, self.body, self.content_type, self.options = settings, op, target, body, content_type, options
         self.app = options.pop("covey-app", app)
         self.deadline = self.progress + float(options.pop("covey-timeout", "inf")) / 1000
+        self.trace = options.pop("covey-trace", "")
         options.pop("covey-no-group", None)  # Only a function's calls inherit a group.
         self.attributes = {name: value for name, value in options.items() if name not in OPTIONS and name != "covey-retry-id"}
 
@@ -122,6 +123,8 @@ class _Operation:
         transport = transports.get(self.settings) or transports.setdefault(self.settings, Transport(self.settings))
         if len(request.body) > LARGE:
             request.seconds = SLOW
+        if self.trace:
+            request.headers = {**request.headers, "traceparent": self.trace}
         request.deadline, request.lost = self.deadline, self.lost
         if self.op in ("submit", "submit-all", "send") and self.deadline == math.inf:
             request.progress = self.progress

@@ -1,4 +1,16 @@
+from datetime import date
+
 import covey
+
+
+@covey.task(attempts=5)
+def report(day: date, force: bool = False) -> int:
+    return day.year
+
+
+@covey.task
+async def notify(user: int) -> None:
+    await report.options(group=str(user)).asubmit(date.today(), force=True)
 
 
 def handler(event: dict[str, str], context: covey.Context) -> int:

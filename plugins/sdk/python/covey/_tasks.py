@@ -1,0 +1,192 @@
+"""Tasks: one declaration is the handler, its settings and the typed call."""
+
+from __future__ import annotations
+
+import copy
+import functools
+import inspect
+import math
+import sys
+from collections.abc import Callable, Iterable, Mapping
+from types import GenericAlias
+from typing import Any
+
+from . import _middleware
+from ._calls import module as _module_client
+from ._errors import Error
+from ._host import CallID
+from ._middleware import Submission
+from ._options_gen import PRIORITIES
+from ._parameters import Parameters
+
+_declared: list[Task] = []
+by_name: dict[str, Task] = {}
+"""What a test's cluster runs. Tests may declare a name many times, so this is the task that was last declared or submitted."""
+
+_OPTIONS = frozenset(("group", "priority", "key", "dedup", "replace", "delay", "attributes", "timeout", "retry_id", "client"))
+# The settings, which are the fields of Task in plugins/frame/task.go.
+_DURATIONS = ("timeout", "min_backoff", "max_backoff", "max_age")
+_COUNTS = ("attempts", "max_concurrency", "group_max_concurrency")
+_RATES = ("rate", "group_rate")
+_OTHERS = {"name": str, "priority": str, "job": bool, "schedule": str, "zone": str}
+
+
+def task(function: Callable[..., Any] | None = None, /, **settings: Any) -> Any:
+    """Decorate a function to be a task. covey.yaml can override each setting but the name.
+
+    name: what callers and commands call it, by default the function's name.
+    timeout: the seconds, or the timedelta, that a call may take.
+    attempts, min_backoff, max_backoff, max_age: how often and for how long a call is retried.
+    rate, max_concurrency: the calls per second, and at once. group_rate and group_max_concurrency limit each group.
+    priority: "high", "normal" or "low".
+    job: whether each call gets an instance of its own.
+    schedule, zone: when Covey calls the task without arguments, as in a schedule trigger.
+    """
+    declaration = dict(_setting(name, value) for name, value in settings.items() if value is not None)
+    return functools.partial(Task, declaration=declaration) if function is None else Task(function, declaration)
+
+
+def _setting(name: str, value: Any) -> tuple[str, object]:
+    """Return a setting as the node takes it."""
+    if name in _OTHERS:
+        if not isinstance(value, _OTHERS[name]):
+            raise TypeError(f"a task's {name} must be a {_OTHERS[name].__name__}, not {value!r}")
+        if name == "priority" and value not in PRIORITIES:
+            raise ValueError(f"a task's priority must be high, normal or low, not {value!r}")
+        return name, value
+    if name not in (*_DURATIONS, *_COUNTS, *_RATES):
+        raise TypeError(f"task() got an unexpected keyword argument {name!r}")
+    if name in _DURATIONS and hasattr(value, "total_seconds"):
+        value = value.total_seconds()
+    if type(value) not in ((int,) if name in _COUNTS else (int, float)) or not 0 < value < 1 << 32:
+        raise ValueError(f"a task's {name} must be a {'whole ' if name in _COUNTS else ''}number above 0, not {value!r}")
+    return (name + "_ms", math.ceil(value * 1000)) if name in _DURATIONS else (name, value)
+
+
+class Arguments(dict[str, Any]):
+    """The arguments of one call by parameter name, as Task.bind returns them."""
+
+
+class Task:
+    """A function that Covey runs in the background. Calling it runs it here and now, like any function."""
+
+    __class_getitem__: Any = classmethod(GenericAlias)  # The stubs give it the function's parameters and result.
+
+    def __init__(self, function: Callable[..., Any], declaration: Mapping[str, object]) -> None:
+        if not callable(function):
+            raise TypeError(f"task() takes its settings by keyword, as in task(name={function!r})")
+        inner = inspect.unwrap(function)
+        if inspect.isgeneratorfunction(inner) or inspect.isasyncgenfunction(inner):
+            raise TypeError(f"{function.__name__} is a generator, but a task returns one result")
+        functools.update_wrapper(self, function)
+        self.name = str(declaration.get("name") or function.__name__)
+        self._function, self._declaration = function, {**declaration, "name": self.name}
+        self._is_async = inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(inner)
+        self._home = sys.modules.get(function.__module__)
+        self._options: dict[str, Any] = {}
+        # The annotations may name classes further down in the module. The copies that options makes share the result.
+        self._parameters = functools.cache(lambda: Parameters(self.name, function))
+        _declared.append(self)
+        by_name[self.name] = self
+
+    def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
+        return self._function(*args, **kwargs)
+
+    def __repr__(self) -> str:
+        return f"<covey.Task {self.name}>"
+
+    def options(self, **options: Any) -> Task:
+        """Return this task with options for its submissions: those of covey.submit, and client, which is a Client to submit with."""
+        unknown = options.keys() - _OPTIONS
+        if unknown:
+            raise TypeError(f"options() got an unexpected keyword argument {min(unknown)!r}")
+        other = copy.copy(self)
+        other._options = {**self._options, **options}
+        return other
+
+    def bind(self, /, *args: Any, **kwargs: Any) -> Arguments:
+        """Return the arguments of one call, for submit_all."""
+        return Arguments(self._parameters().bind(args, kwargs))
+
+    def submit(self, /, *args: Any, **kwargs: Any) -> CallID:
+        """Store a call, as covey.submit does, and return its CallID. An argument that does not fit its parameter raises TypeError."""
+        client, submission = self._prepare([self.bind(*args, **kwargs)])
+        with _middleware.submitting(submission):
+            return client.submit(self.name, *self._payloads(submission), **_all_options(submission))
+
+    async def asubmit(self, /, *args: Any, **kwargs: Any) -> CallID:
+        """The async version of submit."""
+        client, submission = self._prepare([self.bind(*args, **kwargs)])
+        with _middleware.submitting(submission):
+            return await client.asubmit(self.name, *self._payloads(submission), **_all_options(submission))
+
+    def submit_all(self, calls: Iterable[Arguments], *, each: Callable[[Any], Mapping[str, Any]] | None = None) -> list[CallID]:
+        """Store one call for each result of bind, as covey.submit_all does. each gets a call's arguments, and returns its own options."""
+        client, submission = self._prepare(calls)
+        with _middleware.submitting(submission):
+            return client.submit_all(self.name, self._payloads(submission), each=_in_order(each, submission), **_all_options(submission))
+
+    async def asubmit_all(self, calls: Iterable[Arguments], *, each: Callable[[Any], Mapping[str, Any]] | None = None) -> list[CallID]:
+        """The async version of submit_all."""
+        client, submission = self._prepare(calls)
+        with _middleware.submitting(submission):
+            return await client.asubmit_all(self.name, self._payloads(submission), each=_in_order(each, submission), **_all_options(submission))
+
+    def _prepare(self, calls: Iterable[Arguments]) -> tuple[Any, Submission]:
+        """Return the client to submit with, and what the middleware sees."""
+        listed: list[dict[str, Any]] = list(calls)
+        if not all(isinstance(call, Arguments) for call in listed):
+            raise TypeError(f"submit_all takes the results of bind, as in {self.name}.submit_all({self.name}.bind(x) for x in items)")
+        by_name[self.name] = self
+        options = dict(self._options)
+        client, attributes = options.pop("client", None), options.pop("attributes", None)
+        return client or _module_client, Submission(self.name, listed, options, dict(attributes or {}))
+
+    def _payloads(self, submission: Submission) -> list[object]:
+        return [self._parameters().payload(call) for call in submission.calls]
+
+    def _decode(self, context: Any) -> dict[str, Any]:
+        return self._parameters().arguments(context.payload, context.content_type)
+
+    def _run(self, context: Any) -> Any:
+        """Run a call. An async task returns a coroutine."""
+        if self._is_async:
+            return self._arun(context)
+        parameters = self._parameters()
+        if not _middleware.surrounds_calls():
+            return parameters.apply(parameters.arguments(context.payload, context.content_type))
+        with _middleware.calling(context, self._decode) as arguments:
+            return parameters.apply(arguments)
+
+    async def _arun(self, context: Any) -> Any:
+        with _middleware.calling(context, self._decode) as arguments:
+            result = self._parameters().apply(arguments)
+            return await result if inspect.isawaitable(result) else result  # A decorator may have awaited it.
+
+    def _origin(self) -> str:
+        code = getattr(inspect.unwrap(self._function), "__code__", None)
+        return f"{self._function.__module__}.{self._function.__name__}" + (f" (line {code.co_firstlineno})" if code else "")
+
+
+def _all_options(submission: Submission) -> dict[str, Any]:
+    return {**submission.options, "attributes": submission.attributes}
+
+
+def _in_order(each: Callable[[Any], Mapping[str, Any]] | None, submission: Submission) -> Callable[[Any], Mapping[str, Any]] | None:
+    """Give each the arguments of the next call, in place of its payload."""
+    calls = iter(submission.calls)
+    return each and (lambda _: each(next(calls)))
+
+
+def served() -> dict[str, Task]:
+    """Return the tasks of the loaded modules by name, ready to run. Raises Error if two have one name."""
+    tasks: dict[str, Task] = {}
+    for one in _declared:
+        if sys.modules.get(one._function.__module__) is not one._home:  # That import has failed.
+            continue
+        other = tasks.setdefault(one.name, one)
+        if other is not one:
+            remedy = 'give one of them another, as in @covey.task(name="...")'
+            raise Error("DuplicateTask", f"{other._origin()} and {one._origin()} both have the name {one.name}; {remedy}")
+        one._parameters()
+    return tasks
