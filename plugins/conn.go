@@ -69,6 +69,7 @@ type Conn struct {
 	pong     chan struct{} // signaled by PONG
 	closed   atomic.Bool   // Close was called
 	serial   atomic.Bool   // set by READY
+	retiring atomic.Bool   // set by a worker's DRAIN
 	setup    atomic.Pointer[Setup]
 	workers  atomic.Pointer[workerPool] // set by READY if calls run in workers
 
@@ -151,6 +152,8 @@ func (c *Conn) control(h frame.Header, payload []byte) error {
 		if workers := c.workers.Load(); workers != nil {
 			workers.exited(exit)
 		}
+	case frame.Drain:
+		c.retiring.Store(true)
 	case frame.Pong:
 		select {
 		case c.pong <- struct{}{}:

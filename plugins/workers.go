@@ -215,6 +215,13 @@ func (p *workerPool) settle(w *Worker, settled <-chan struct{}, deadline time.Ti
 // kill makes the instance kill the worker. It does not wait.
 func (w *Worker) kill() { _ = w.conn.session.Close() }
 
+// dismiss asks an idle worker to exit, and waits until it has disconnected. It kills the worker after WorkerGrace.
+func (w *Worker) dismiss() {
+	defer time.AfterFunc(WorkerGrace, w.kill).Stop()
+	_ = w.conn.Drain() // fails if the worker is gone already
+	<-w.conn.Done()
+}
+
 // get returns the first worker that is idle, whether an old or a new one.
 func (p *workerPool) get(ctx context.Context, deadline time.Time) (*Worker, error) {
 	p.mu.Lock()
@@ -260,12 +267,16 @@ func (p *workerPool) behind() bool {
 	return len(p.waiting) > p.starting
 }
 
-// put gives a worker to the oldest waiting call, or keeps it for the next.
+// put gives a worker to the oldest waiting call, or keeps it for the next. A worker that has asked to be replaced is stopped instead.
 func (p *workerPool) put(w *Worker) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
 	case isClosed(w.conn.Done()):
+	case w.conn.retiring.Load():
+		if !p.closed { // or else it is being stopped already
+			p.wg.Go(w.dismiss)
+		}
 	case len(p.waiting) > 0:
 		p.waiting[0] <- workerGrant{worker: w}
 		p.waiting = p.waiting[1:]
@@ -291,11 +302,7 @@ func (p *workerPool) trim() {
 			return
 		}
 		p.idle = p.idle[1:]
-		p.wg.Go(func() {
-			defer time.AfterFunc(WorkerGrace, w.kill).Stop()
-			_ = w.conn.Drain() // fails if the worker is gone already
-			<-w.conn.Done()
-		})
+		p.wg.Go(w.dismiss)
 	}
 }
 

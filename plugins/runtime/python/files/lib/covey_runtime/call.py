@@ -20,12 +20,12 @@ _BLOCK = 256 << 10
 _END = (wire.CHUNK, wire.REPLY | wire.END, b"", b"")
 
 
-@lru_cache(maxsize=1)
+@lru_cache(maxsize=128)
 def _parse_rest(data):
-    """Decode the fields after the deadline, which consecutive calls usually share."""
+    """Decode the fields after the deadline, which the calls of one task usually share."""
     d = wire.Decoder(data)
     call = d.string(), d.string(), d.uint(), d.string(), d.string(), d.string(), min(d.uint(), 255), d.attributes()
-    return call, d.uint() != 0, d.string(), d.uint(), d.uint() != 0
+    return call, d.uint() != 0, d.string(), d.uint(), d.uint() != 0, d.string()
 
 
 def parse_context(head, body):
@@ -36,7 +36,7 @@ def parse_context(head, body):
     c.attempt = d.uint32()
     remaining = d.duration()
     c._deadline = time.monotonic() + remaining if remaining else None
-    call, c._large_output, c._input_file, postponements, c.last_attempt = _parse_rest(d.rest())
+    call, c._large_output, c._input_file, postponements, c.last_attempt, c.task = _parse_rest(d.rest())
     c.runs = c.attempt + postponements
     c.app, c.function, c.version, c.node, c.content_type, c.trace, c.depth, attributes = call
     c.attributes = dict(attributes)

@@ -39,8 +39,8 @@ class Descriptors:
         self._originals = {}  # for each dup of a file, the lowest descriptor with the same position
         self._below = _MAX_DESCRIPTOR
 
-    def check(self, own):
-        """Fail the start if workers would share anything but the descriptors in own."""
+    def check(self, own, without_forks):
+        """Fail the start if workers would share anything but the descriptors in own. without_forks says how to do without workers."""
         own = own | {fd for fd, identity in self._foreign.items() if _identity(fd) == identity}
         shared = self._shared(own)
         if shared:
@@ -49,7 +49,7 @@ class Descriptors:
         if shared:
             more = f" and {len(shared) - _MAX_NAMED} more" if len(shared) > _MAX_NAMED else ""
             problem = f"with preload, all workers would share {', '.join(shared[:_MAX_NAMED])}{more}"
-            remedy = "open each in a hook of register_after_restore instead of during the import, or remove preload"
+            remedy = f"open each in a hook of register_after_restore instead of during the import, or {without_forks}"
             raise covey.Error("SharedDescriptor", f"{problem}; {remedy}")
         self._prepare_files(own)
 

@@ -1,4 +1,4 @@
-"""Does for a task what Django does for a request. It is loaded only for functions that use Django."""
+"""Does for a call what Django does for a request. It is loaded only for functions that use Django or serve tasks."""
 
 from __future__ import annotations
 
@@ -31,6 +31,18 @@ def set_up_for_calls(code: str) -> None:
         _set_up(code)
     except Exception:
         logging.getLogger("covey").exception("Django could not be set up")
+
+
+def import_tasks(code: str) -> bool:
+    """If the project is Django's, set Django up, import the module tasks of each installed app, and return True."""
+    if os.environ.get(_VARIABLE) or _default_of_manage_py(code):
+        _set_up(code)
+    if "django.apps" not in sys.modules or not sys.modules["django.apps"].apps.ready:
+        return False
+    from django.utils.module_loading import autodiscover_modules
+
+    autodiscover_modules("tasks")
+    return True
 
 
 def _set_up(code: str) -> bool:

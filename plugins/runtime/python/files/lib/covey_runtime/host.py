@@ -182,7 +182,7 @@ class Node:
                 call.host_calls.discard(host_call)
                 raise Cancelled()
         id_ = instance.add_host_call(host_call)
-        if context is not None and context.trace:
+        if context is not None and context.trace and "covey-trace" not in dict(options):
             options = [*options, ("covey-trace", context.trace)]
         head = wire.host_request(request_id, op, target, content_type, host_call.remaining(), options)
         try:

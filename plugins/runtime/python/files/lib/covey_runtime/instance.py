@@ -45,6 +45,8 @@ class Instance:
         """Starts a call on that loop, from any thread."""
         self.interrupter = None
         """Stops the plain handler of a call that is cancelled."""
+        self.allowance = None
+        """Set in a worker that is replaced when it has grown too large; see growth.Allowance."""
         self.host_calls = {}
         self.max_output = 0
         self.drained = False
@@ -100,7 +102,7 @@ class Instance:
     def load(self, load=None):
         """Return the handler that load returns, or import it. On failure, tell the node and exit."""
         try:
-            return load() if load else loader.load(self.setup)
+            return load() if load else self.import_function()
         except SystemExit:
             raise
         except BaseException as exc:
@@ -111,6 +113,13 @@ class Instance:
             except OSError:
                 pass
             self.shut_down(1)
+
+    def import_function(self):
+        """Return the function's handler. If it serves tasks, the instance declares them, and its workers do not."""
+        handler = loader.load(self.setup)
+        if loader.serves_tasks(self.setup) and self.output is None:
+            self.first.send(wire.TASKS, 0, 0, b"", handler.declarations())
+        return handler
 
     def start(self, handler, began):
         """Send READY and run calls until the node drains the instance."""
@@ -149,7 +158,16 @@ class Instance:
                 self._busy = False
                 if not self._watchers:
                     self._arm(False)
+            if self.allowance is not None and self.allowance.is_spent():
+                self._retire()
             self.finish(call, frame)
+
+    def _retire(self):
+        """Ask the node to drain this worker. It must know that before it has the reply, or it would send the next call."""
+        try:
+            self.first.send(wire.DRAIN, 0, 0)
+        except OSError:
+            pass  # The node is gone; the reader will see EOF.
 
     def _next(self):
         """Wait for the next call for the main thread."""

@@ -54,11 +54,16 @@ def _use_cache(code, cache):
 
 def load(setup):
     """Import the function's module and return its handler."""
-    module_name, function = split_handler(setup.handler or DEFAULT_HANDLER)
+    module_name, function = ("tasks", "") if serves_tasks(setup) else split_handler(setup.handler or DEFAULT_HANDLER)
     _extend_path(setup.code, module_name)
     if "DEBUGPY_LISTEN_PORT" in os.environ:
         sys.path.append(setup.code + "/.covey-debugpy")
         importlib.import_module("covey_debug")
+    if serves_tasks(setup):
+        from . import tasks
+
+        listed = [name.strip().removesuffix(".py").replace("/", ".") for name in setup.handler.partition(":")[2].split(",") if name.strip()]
+        return tasks.load(listed, setup.code, lambda name: _import(name, setup.code))
     if "COVEY_DURABLE" in os.environ:
         importlib.import_module("covey_runtime.checkpoints").install()
     module = _import(module_name, setup.code)
@@ -76,6 +81,11 @@ def load(setup):
     if not _takes_two_arguments(handler):
         raise Error("BadHandler", f"{module_name}.{function} must take two arguments: (event, context)")
     return handler
+
+
+def serves_tasks(setup):
+    """Return whether the handler is `tasks` or `tasks:MODULE,MODULE`."""
+    return setup.handler.partition(":")[0] == "tasks"
 
 
 def _import(module_name, code):

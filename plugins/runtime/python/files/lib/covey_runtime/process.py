@@ -69,7 +69,7 @@ def _serve(instance):
         instance.exit_now(0)
     loader.prepare_process(setup)
     if setup.preload:
-        snapshot.serve(instance, lambda: loader.load(setup))
+        snapshot.serve(instance, instance.import_function, loader.serves_tasks(setup))
     elif setup.concurrency == 1:
         instance.start(instance.load(), began)
     else:

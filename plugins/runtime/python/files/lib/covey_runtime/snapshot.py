@@ -16,39 +16,50 @@ from .instance import flush
 # A worker copies the pages in which it changes a reference count. After calls to DynamoDB, that is
 # about one part in so many of what the import of boto3 took.
 _COPIED = 8
+# Sentry and OpenTelemetry start the threads with these names again in a fork.
+_RESTARTED = ("sentry", "Otel")
 
 
-def serve(instance, load):
+def serve(instance, load, serves_tasks=False):
     """Call load once, and run the handler that it returns in workers until the node drains the instance."""
     before = workers.private_memory()
-    snapshot = instance.load(lambda: _Snapshot(instance, load))
+    snapshot = instance.load(lambda: _Snapshot(instance, load, serves_tasks))
     used = workers.private_memory()
     covey._host._node.move(_Supervising)
     instance.stop_reading()
     capacity = workers.capacity(instance.setup.memory, used, max(used - before, 0) // _COPIED)
-    workers.Supervisor(instance, workers.output_slots(), snapshot).serve(capacity)
+    allowance = None
+    if serves_tasks and instance.setup.memory:
+        from .growth import Allowance
+
+        allowance = Allowance(workers.room(instance.setup.memory, used))
+    workers.Supervisor(instance, workers.output_slots(), snapshot, allowance=allowance).serve(capacity)
 
 
 class _Snapshot:
     """The source of workers that inherit a loaded function."""
 
-    def __init__(self, instance, load):
+    def __init__(self, instance, load, serves_tasks):
         self._descriptors = descriptors.Descriptors()
         handler = load()
         if loader.is_async(handler):
             advice = "preload forks workers for a plain handler, but this one is async; remove preload, and set concurrency"
             raise covey.Error("BadHandler", advice)
         self._handler = handler
+        self._flush = handler.flush if serves_tasks else None
+        if self._flush:
+            self._flush()
+        without_forks = "set `concurrency: 1`, with which tasks are not forked" if serves_tasks else "remove preload"
         _run_hooks(reversed(_hooks("get_before_snapshot")), "Runtime.BeforeSnapshotError")
         if "django.db" in sys.modules:
             from .django_support import close_before_fork
 
             close_before_fork()
         self._loops = inherited.EventLoops()
-        self._descriptors.check({*instance.descriptors(), *instance.first.files, *self._loops.descriptors()})
+        self._descriptors.check({*instance.descriptors(), *instance.first.files, *self._loops.descriptors()}, without_forks)
         self._directories = inherited.TemporaryDirectories()
         self._directories.check()
-        threads.check()
+        threads.check(without_forks)
         _warn()
         gc.freeze()  # A collection would copy every page that it visits.
         gc.enable()  # The module's threads go on in this process.
@@ -65,6 +76,8 @@ class _Snapshot:
     def _restore(self, worker):
         # The supervisor runs the module's exit handlers. Here they would remove the files of all workers.
         atexit._clear()
+        if self._flush:
+            atexit.register(self._flush)
         self._directories.disown()
         self._descriptors.separate({*worker.descriptors(), *worker.output.readers, *self._loops.descriptors()})
         self._loops.renew()
@@ -98,7 +111,7 @@ def _run_hooks(hooks, error_type):
 
 def _warn():
     """Name what the import has left behind that workers will lack."""
-    names = sorted(t.name for t in threading.enumerate() if t is not threading.current_thread())
+    names = sorted(t.name for t in threading.enumerate() if t is not threading.current_thread() and not t.name.startswith(_RESTARTED))
     if names:
         text = f"preload: these threads do not run in workers: {', '.join(names)}; start them in register_after_restore"
         covey._log.write_line(30, text)

@@ -16,7 +16,7 @@ _EXIT_TIME, _BRIEF_EXIT_TIME = 3, 0.2
 _OMP_PAUSE_SOFT = 1
 
 
-def check():
+def check(without_forks):
     """End the pools that their libraries can start again. If other native threads remain, fail a deploy's start check.
 
     Other starts only warn, because a version that is live may never wait for those threads.
@@ -35,7 +35,7 @@ def check():
         return
     problem = (
         f"the import has started native threads ({', '.join(sorted(set(names)))}), for which a call under preload could wait forever; "
-        "remove preload, make the library use one thread, or first use it in register_after_restore"
+        f"{without_forks}, make the library use one thread, or first use it in register_after_restore"
     )
     if strict:
         raise covey.Error("NativeThreads", problem)

@@ -87,7 +87,12 @@ def capacity(memory, shared, each):
     """
     if not memory:
         return MAX_WORKERS
-    return min(max((memory * 3 // 4 - shared) // (_EMPTY_WORKER + each), 1), MAX_WORKERS)
+    return min(max(room(memory, shared) // (_EMPTY_WORKER + each), 1), MAX_WORKERS)
+
+
+def room(memory, shared):
+    """Return the bytes that all workers may keep between their calls."""
+    return max(memory * 3 // 4 - shared, 0)
 
 
 def _standard_modules():
@@ -178,8 +183,9 @@ class _Importer:
 class Supervisor:
     """Starts, kills and reaps workers, and forwards their output."""
 
-    def __init__(self, instance, slots, source, first=None):
-        """source has the methods of _Importer. first is a child that waits to become a worker."""
+    def __init__(self, instance, slots, source, first=None, allowance=None):
+        """source has the methods of _Importer. first is a child that waits to become a worker. For allowance, see growth.py."""
+        self._allowance = allowance
         self._instance = instance
         self._slots = slots
         self._source = source
@@ -242,10 +248,15 @@ class Supervisor:
             return
         capture.close_writers()
         self._workers[pid] = (self._passed, fd, capture)
+        self._count()
         # Not EPOLLRDHUP, which a drained worker causes itself.
         self._on(fd, select.EPOLLHUP, lambda: (self._off(fd), _kill(pid)))
         for index, reader in enumerate(capture.readers):
             self._on(reader, select.EPOLLIN, lambda i=index, r=reader: capture.forward(i) or self._off(r))
+
+    def _count(self):
+        if self._allowance is not None:
+            self._allowance.divide(len(self._workers))
 
     def _adopt(self, fd):
         (pid, sock, capture), self._first = self._first, None
@@ -284,6 +295,9 @@ class Supervisor:
             os.close(other)
         worker = _connect(fd, capture, instance.setup)
         covey._host._node = Node(worker)
+        worker.allowance = self._allowance
+        if worker.allowance is not None:
+            worker.allowance.begin()
         worker.run(lambda: worker.start(self._source.handler(worker), began))
 
     def _reap(self):
@@ -295,6 +309,7 @@ class Supervisor:
             if pid not in self._workers:
                 continue  # an orphan, or a first child that never became a worker
             number, fd, capture = self._workers.pop(pid)
+            self._count()
             _kill(-pid)  # what the worker has left running
             for index, reader in enumerate(capture.readers):
                 self._off(reader)
