@@ -4,6 +4,7 @@
 const { Context } = require('./context.js');
 const { CoveyError, platformError } = require('./errors.js');
 const { decode, encode, isEager } = require('./invoke.js');
+const { log } = require('./log.js');
 const { callOptions, maxDelayMillis, maxGroup, maxKey, maxVersionDelayMillis, priorities, states } = require('./options_gen.js');
 const { checkAttributes } = require('./packed.js');
 const { cut, withJSON, withReceipt } = require('./remote.js');
@@ -107,9 +108,14 @@ class FakeCluster {
 	 */
 	async #confirm(reply) {
 		if (isEager()) {
-			await this.#runAll((call) => this.#taskOf(call.target) !== undefined, maxRuns);
+			await this.#runAll((call) => this.#runsAtOnce(call), maxRuns);
 		}
 		return reply;
+	}
+
+	/** @type {(call: Fields) => boolean} */
+	#runsAtOnce(call) {
+		return isEager() && this.#taskOf(call.target) !== undefined;
 	}
 
 	/**
@@ -171,7 +177,7 @@ class FakeCluster {
 			const isPlain = !(call.group || call.replace || call.delay) && call.priority === 'normal';
 			demand(isPlain || target.startsWith('queue/'), 'only a queue takes a delay, a group, a priority or replace');
 		}
-		if (call.dedup) {
+		if (call.dedup && !this.#runsAtOnce(call)) { // Otherwise one test would drop the calls of the next.
 			const scope = `${functionOf(target)}:${call.dedup}`;
 			const earlier = this.#byDedup.get(scope);
 			const isTaken = earlier && earlier.status !== 'cancelled' && !earlier.cancelling;
@@ -369,6 +375,9 @@ class FakeCluster {
 			return { status: 'succeeded' };
 		}, (err) => ({ status: 'failed', error: asReported(err) })).then((outcome) => {
 			Object.assign(call, call.cancelling ? { status: 'cancelled', cancelling: false } : outcome);
+			if (call.error && this.#runsAtOnce(call)) { // The submitter may never wait for the call.
+				log.error(`the task ${call.target} has failed: ${call.error.cause?.stack ?? call.error}`);
+			}
 		});
 		return record.ended;
 	}

@@ -143,8 +143,12 @@ const isEager = () => process.env.COVEY_EAGER === '1';
 // It has ask, as shared.host does.
 function backend(remote, context, what) {
 	if (!shared.fake && isEager()) {
-		return new (require('./fake.js').FakeCluster)(); // It stays open.
+		return require('./eager.js').before((outer) => usualBackend(remote, outer, what));
 	}
+	return usualBackend(remote, context, what);
+}
+
+function usualBackend(remote, context, what) {
 	const found = shared.fake ?? remote ?? shared.host;
 	if (found) {
 		return found;

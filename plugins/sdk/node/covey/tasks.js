@@ -137,8 +137,10 @@ function run(name, schema, handler, context) {
  * @type {(kind: keyof Middleware, subject: object, work: () => Promise<unknown>) => Promise<unknown>}
  */
 function around(kind, subject, work) {
-	const hooks = Array.from(middleware.values(), (one) => one[kind]).filter((hook) => hook !== undefined);
-	return hooks.reduceRight((next, hook) => async () => hook(subject, next), work)();
+	const hooks = Array.from(middleware.values()).flatMap((one) => one[kind] ?? []);
+	/** @type {(at: number) => Promise<unknown>} */
+	const enter = async (at) => (at < hooks.length ? hooks[at](subject, () => enter(at + 1)) : work());
+	return enter(0);
 }
 
 module.exports = { task, use };

@@ -63,8 +63,7 @@ function monitor(task, context, work) {
 	}
 	return scopes.withIsolationScope((/** @type {any} */ scope) => {
 		scope.clearBreadcrumbs();
-		scope.setTransactionName(task).setTag('covey.task', task);
-		scope.setContext('covey', { request_id: context.requestId, attempt: context.attempt, function: context.function, group: context.group });
+		scope.setTransactionName(task).setTags({ 'covey.task': task, 'covey.request_id': context.requestId, 'covey.attempt': context.attempt });
 		return traced();
 	});
 }

@@ -4,7 +4,7 @@ import { createRequire } from 'node:module';
 import test from 'node:test';
 import * as v from 'valibot';
 import { z } from 'zod';
-import { CoveyError, fakeCluster, submit, task, use, wait } from 'covey';
+import { CoveyError, fakeCluster, progress, submit, task, use, wait } from 'covey';
 
 function openCluster(t, options) {
 	const cluster = fakeCluster(options);
@@ -165,13 +165,13 @@ test('a module and the SDK may be loaded twice', async (t) => {
 	}
 });
 
-// This is the last test, because the cluster that it causes stays open.
 test('COVEY_EAGER runs a task before submit resolves', async (t) => {
 	const ran = [];
 	const child = task('child', { schema: z.date() }, (at) => void ran.push(at.getTime()));
 	const parent = task('parent', async (times) => (await child.submitAll(times.map((ms) => new Date(ms)), { delay: 86_400_000, key: 'k' })).length);
 	await assert.rejects(parent.submit([1]), { type: 'NotConfigured' });
 	process.env.COVEY_EAGER = '1';
+	t.after(() => delete process.env.COVEY_EAGER);
 	useDuring(t, 'noting', { run: (call, next) => ran.push(call.task) && next() });
 	const id = await parent.submit([1, 2]);
 	assert.deepEqual(ran, ['parent', 'child', 1, 'child', 2]);
@@ -179,4 +179,7 @@ test('COVEY_EAGER runs a task before submit resolves', async (t) => {
 	await assert.rejects(parent.submit([new Date()]), { type: 'InvalidInput' });
 	const broken = task('broken', () => Promise.reject(new CoveyError('Broken', 'no')));
 	await assert.rejects(broken.wait(await broken.submit()), { type: 'Broken' });
+	assert.notEqual(await parent.submit([], { dedup: 'same' }), await parent.submit([], { dedup: 'same' }));
+	const reporting = task('reporting', () => progress(1).then(() => submit('elsewhere')));
+	await assert.rejects(reporting.wait(await reporting.submit()), { type: 'NotConfigured', message: /^submit elsewhere/ });
 });
