@@ -83,7 +83,7 @@ class Cluster:
     the test calls run or waits for it. Delays take no time.
 
     It also knows every task that the program has declared. With eager, each call of a task runs before its submission
-    returns, and no dedup drops it.
+    returns, and no dedup drops it. The submission raises the task's exception, so that a test sees it.
     """
 
     _runs_tasks = True
@@ -157,6 +157,9 @@ class Cluster:
                 call.status = "running"
         for call in due:
             self._execute(call, self._handler_of(call))
+        for call in due:
+            if call.error is not None:
+                raise call.error.__cause__ or call.error
         return reply
 
     def _runs_at_once(self, target: str) -> bool:

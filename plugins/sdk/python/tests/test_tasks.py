@@ -169,10 +169,11 @@ class Eager(unittest.TestCase):
 
         asyncio.run(main())
 
-    def test_a_failure_is_the_calls(self):
-        call = fail.submit()
-        with self.assertRaisesRegex(covey.Error, "KeyError: 'nest'"):
-            covey.wait(call)
+    def test_the_submission_raises_the_tasks_exception(self):
+        with self.assertRaisesRegex(KeyError, "nest"):
+            fail.submit()
+        with self.assertRaisesRegex(KeyError, "nest"):
+            asyncio.run(fail.asubmit_all([fail.bind()]))
 
     def test_other_operations_need_a_cluster_or_a_fake(self):
         with self.assertRaisesRegex(covey.Error, "NotConfigured"):
