@@ -4,7 +4,6 @@
 const { Context } = require('./context.js');
 const { CoveyError, platformError } = require('./errors.js');
 const { decode, encode, isEager } = require('./invoke.js');
-const { log } = require('./log.js');
 const { callOptions, maxDelayMillis, maxGroup, maxKey, maxVersionDelayMillis, priorities, states } = require('./options_gen.js');
 const { checkAttributes } = require('./packed.js');
 const { cut, withJSON, withReceipt } = require('./remote.js');
@@ -19,7 +18,6 @@ const shared = require('./shared.js');
 
 const day = 24 * 3600 * 1000;
 const maxBody = 6 << 20; // the default of --max-body
-const maxRuns = 10_000; // ends a task that submits itself for ever
 
 class FakeCluster {
 	/** @type {Fields[]} */
@@ -50,7 +48,7 @@ class FakeCluster {
 		shared.fake = this.#outer;
 	}
 
-	run(limit = maxRuns) {
+	run(limit = 10_000) {
 		return this.#runAll(() => true, limit);
 	}
 
@@ -67,11 +65,11 @@ class FakeCluster {
 		case 'invoke':
 			return this.#invoke(target, request);
 		case 'submit':
-			return this.#confirm(withReceipt(this.#accept(context, op, target, request)));
+			return this.#submit(() => withReceipt(this.#accept(context, op, target, request)));
 		case 'send':
 			return withReceipt(this.#accept(context, op, target, request));
 		case 'submit-all':
-			return this.#confirm(withJSON(this.#submitAll(context, target, request)));
+			return this.#submit(() => withJSON(this.#submitAll(context, target, request)));
 		case 'progress':
 			return this.#progress(context, request.body);
 		case 'status':
@@ -103,12 +101,19 @@ class FakeCluster {
 	}
 
 	/**
-	 * Resolves to the reply to a submission. With COVEY_EAGER, the tasks that wait run first.
-	 * @type {(reply: Reply) => Promise<Reply>}
+	 * Resolves to the reply of accept. With COVEY_EAGER, it first runs the tasks that accept has added, and rejects with the first error.
+	 * @type {(accept: () => Reply) => Promise<Reply>}
 	 */
-	async #confirm(reply) {
-		if (isEager()) {
-			await this.#runAll((call) => this.#runsAtOnce(call), maxRuns);
+	async #submit(accept) {
+		const first = this.calls.length;
+		const reply = accept();
+		const due = this.calls.slice(first).filter((call) => this.#runsAtOnce(call));
+		for (const call of due) {
+			await (call.status === 'waiting' ? this.#execute(call) : this.#find(call.id).ended);
+		}
+		const failed = due.find((call) => call.error);
+		if (failed) {
+			throw failed.error.cause;
 		}
 		return reply;
 	}
@@ -326,7 +331,7 @@ class FakeCluster {
 	async #finish(wanted) {
 		const last = new Map(this.calls.map((call, i) => [wanted(call) && laneOf(call), i]));
 		const earlier = new Set(this.calls.filter((call, i) => i < (last.get(laneOf(call)) ?? 0)));
-		await this.#runAll((call) => wanted(call) || earlier.has(call), maxRuns);
+		await this.#runAll((call) => wanted(call) || earlier.has(call), 10_000);
 		await Promise.all(this.calls.filter((call) => wanted(call) && call.status === 'running').map((call) => this.#find(call.id).ended));
 	}
 
@@ -375,9 +380,6 @@ class FakeCluster {
 			return { status: 'succeeded' };
 		}, (err) => ({ status: 'failed', error: asReported(err) })).then((outcome) => {
 			Object.assign(call, call.cancelling ? { status: 'cancelled', cancelling: false } : outcome);
-			if (call.error && this.#runsAtOnce(call)) { // The submitter may never wait for the call.
-				log.error(`the task ${call.target} has failed: ${call.error.cause?.stack ?? call.error}`);
-			}
 		});
 		return record.ended;
 	}

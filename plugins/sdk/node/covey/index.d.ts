@@ -519,7 +519,7 @@ export interface FakeCluster {
  * `functions` maps names to handlers, or lists names whose calls the test will not run. `sources` lists queues, tables and the like, as in "table/totals".
  * It also knows every task that the process has declared. It refuses other names, and whatever exceeds a cluster's default limits.
  * A submitted call runs once, when the test calls `run` or waits for it.
- * With COVEY_EAGER=1, a task's call runs before `submit` resolves. Delays take no time.
+ * With COVEY_EAGER=1, a task's call runs before `submit` resolves, and `submit` rejects with its error. Delays take no time.
  */
 export function fakeCluster(options?: { functions?: Record<string, Handler<any, any>> | string[]; sources?: string[] }): FakeCluster;
 

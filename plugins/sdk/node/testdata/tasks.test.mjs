@@ -4,7 +4,7 @@ import { createRequire } from 'node:module';
 import test from 'node:test';
 import * as v from 'valibot';
 import { z } from 'zod';
-import { CoveyError, fakeCluster, progress, submit, task, use, wait } from 'covey';
+import { fakeCluster, progress, submit, task, use, wait } from 'covey';
 
 function openCluster(t, options) {
 	const cluster = fakeCluster(options);
@@ -177,9 +177,10 @@ test('COVEY_EAGER runs a task before submit resolves', async (t) => {
 	assert.deepEqual(ran, ['parent', 'child', 1, 'child', 2]);
 	assert.equal(await parent.wait(id), 2);
 	await assert.rejects(parent.submit([new Date()]), { type: 'InvalidInput' });
-	const broken = task('broken', () => Promise.reject(new CoveyError('Broken', 'no')));
-	await assert.rejects(broken.wait(await broken.submit()), { type: 'Broken' });
+	const broken = task('broken', (n) => n.toFixed(-1));
+	await assert.rejects(broken.submit(1), RangeError);
+	await assert.rejects(broken.submitAll([1, 2]), RangeError);
 	assert.notEqual(await parent.submit([], { dedup: 'same' }), await parent.submit([], { dedup: 'same' }));
 	const reporting = task('reporting', () => progress(1).then(() => submit('elsewhere')));
-	await assert.rejects(reporting.wait(await reporting.submit()), { type: 'NotConfigured', message: /^submit elsewhere/ });
+	await assert.rejects(reporting.submit(), { type: 'NotConfigured', message: /^submit elsewhere/ });
 });
