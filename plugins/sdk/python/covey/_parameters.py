@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import sys
 from collections.abc import Callable
 from inspect import Parameter
 from typing import Any
@@ -24,7 +25,7 @@ class Parameters:
 
     def __init__(self, task: str, function: Callable[..., Any]) -> None:
         self._task, self._function = task, function
-        self._signature = inspect.signature(function)
+        self._signature = signature_of(function)
         declared = list(self._signature.parameters.values())
         kinds = [parameter.kind for parameter in declared]
         namespace = getattr(inspect.unwrap(function), "__globals__", {})
@@ -112,6 +113,12 @@ class Parameters:
 
     def _explain(self, err: Mismatch) -> str:
         return f"{self._task}: the argument {err.path} {err}"
+
+
+def signature_of(function: Callable[..., Any]) -> inspect.Signature:
+    """From 3.14, Python would evaluate the annotations here, and fail for a name that only a type checker sees."""
+    lenient: dict[str, Any] = {"annotation_format": sys.modules["annotationlib"].Format.FORWARDREF} if sys.version_info >= (3, 14) else {}
+    return inspect.signature(function, **lenient)
 
 
 def _codec(parameter: Parameter, namespace: dict[str, Any]) -> Codec:

@@ -100,7 +100,8 @@ _MAPPINGS = (dict, collections.abc.Mapping, collections.abc.MutableMapping)
 
 def _build(hint: Any, inner: _Inner) -> Codec:
     origin, args = typing.get_origin(hint) or hint, typing.get_args(hint)
-    if hint is Any or hint is object:
+    # Python leaves a reference where an alias contains itself, as the usual one for JSON does.
+    if hint is Any or hint is object or isinstance(hint, (str, typing.ForwardRef)):
         return Codec(_untyped, _same)
     if isinstance(hint, typing.TypeVar):
         return inner(hint.__bound__ or Any)
@@ -320,6 +321,9 @@ def _union(hints: tuple[Any, ...], inner: _Inner) -> Codec:
                 errors.append(err)
         if len(hints) == 2 and hints[0] is type(None):
             raise errors[1]
+        for error in errors:
+            if error.path:  # The value is of this member's kind, and the fault is inside it.
+                raise error
         _refuse(value, " or ".join(map(_name, hints)))
 
     def dump(value: Any) -> Any:

@@ -25,6 +25,7 @@ from ._calls import module as _client
 from ._context import current
 from ._errors import NotFound
 from ._host import decode_payload
+from ._parameters import signature_of
 from ._tasks import Task
 
 __all__ = ["TaskBackend"]
@@ -113,7 +114,7 @@ def _handler(task: Any) -> Callable[..., Any]:
             return _finish(result, await task.func(*first, *args, **kwargs))
 
     handler: Any = functools.wraps(task.func)(arun if inspect.iscoroutinefunction(task.func) else run)
-    declared = list(inspect.signature(task.func).parameters.values())[1 if task.takes_context else 0 :]
+    declared = list(signature_of(task.func).parameters.values())[1 if task.takes_context else 0 :]
     handler.__signature__ = inspect.Signature([parameter.replace(annotation=parameter.empty) for parameter in declared])
     return handler
 

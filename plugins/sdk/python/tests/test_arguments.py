@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from fractions import Fraction  # noqa: F401
 
 UserID = NewType("UserID", int)
+Json = Union[int, list["Json"]]
 NOON = datetime(2027, 1, 10, 12, 0, 0, 7, timezone(timedelta(hours=2)))
 ID = UUID(int=7)
 
@@ -91,7 +92,7 @@ class Values(Case):
             ("Optional[UUID]", None), ("Optional[UUID]", ID), ("Union[float, int]", 1), ("Union[datetime, date]", NOON.date()),
             ("Union[int, str]", "1"), ("Literal['a', 1]", 1), ("Literal[Size.SMALL]", Size.SMALL), ("Annotated[date, 'note']", NOON.date()),
             (Annotated[Sequence[Union[int, str]], 0], [1]), (Mapping[Literal["a"], Any], {"a": 1}),
-            (None, {"a": [1, 2.5, None, True, "x"]}), ("Any", [{}]),
+            (None, {"a": [1, 2.5, None, True, "x"]}), ("Any", [{}]), ("Json", [[1], 2]),
         ]:
             with self.subTest(annotation=annotation, value=value):
                 task, arrived = task_of(annotation)
@@ -114,7 +115,7 @@ class Values(Case):
             ("Union[str, UUID]", ID, "would arrive as str"), ("Optional[int]", "", "must be int"), ("Union[int, str]", [], "int or str"),
             ("dict", {1: 2}, "would arrive as text"), ("Case", self, "cannot be sent"), ("Fraction", 1, "TYPE_CHECKING"),
             (None, NOON, "does not preserve"), (None, (1,), "tuple"), (None, {1: 2}, "as text"), (None, {"a": [ID]}, r"value.a\[0\]"),
-            (None, Size.SMALL, "Size"), (None, b"", "bytes"),
+            ("Union[int, str, list[int]]", [""], r"value\[0\] must be int"), (None, Size.SMALL, "Size"), (None, b"", "bytes"),
         ]:
             with self.subTest(annotation=annotation, value=value), self.assertRaisesRegex(TypeError, "^take: the argument .*" + message):
                 task_of(annotation)[0].submit(value)
