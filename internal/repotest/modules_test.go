@@ -13,7 +13,7 @@ import (
 // published gives each module that users import the other modules that it may link.
 var published = map[string][]string{
 	"plugins/frame":  nil,
-	"plugins/sdk/go": {module + "/plugins/frame"},
+	"plugins/sdk/go": {module + "/plugins/frame", module + "/node/client", "github.com/oklog/ulid/v2"}, // only package tasks links the last two
 	"plugins/grpcplugin": { // go-plugin and gRPC, with theirs
 		"github.com/fatih/color", "github.com/golang/protobuf", "github.com/hashicorp/go-hclog", "github.com/hashicorp/go-plugin",
 		"github.com/hashicorp/yamux", "github.com/mattn/go-colorable", "github.com/mattn/go-isatty", "github.com/oklog/run", "golang.org/x/net",

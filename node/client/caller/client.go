@@ -83,7 +83,7 @@ func newRemote(c *Client, name string) *remote {
 }
 
 func (r *remote) call(input []byte, o options) *client.Call {
-	return &client.Call{App: r.app, Function: r.function, Qualifier: r.qualifier, Body: input, ContentType: o.contentType, Key: o.key}
+	return &client.Call{App: r.app, Function: r.function, Qualifier: r.qualifier, Body: input, ContentType: o.contentType, Key: o.key, Trace: o.trace}
 }
 
 func (r *remote) invoke(ctx context.Context, input []byte, o options) (output, error) {

@@ -16,6 +16,9 @@ type Function[In, Out any] struct {
 	backend backend
 }
 
+// Raw is an Out that takes any output as it is.
+type Raw []byte
+
 // backend is a cluster or a fake. An input has the content type in its options.
 type backend interface {
 	invoke(ctx context.Context, input []byte, o options) (output, error)
@@ -62,7 +65,7 @@ func (f *Function[In, Out]) Invoke(ctx context.Context, in In, opts ...Option) (
 		return out, f.wrap("invoke", err)
 	}
 	if o.async != (client.AsyncOptions{}) || o.retryID != "" {
-		return out, f.wrap("invoke", fmt.Errorf("%w: all options but WithRoutingKey apply only to Submit", ErrInvalid))
+		return out, f.wrap("invoke", fmt.Errorf("%w: all options but WithRoutingKey and WithTrace apply only to Submit", ErrInvalid))
 	}
 	out, err = decode[Out](f.backend.invoke(ctx, input, o))
 	return out, f.wrap("invoke", err)
@@ -131,6 +134,10 @@ func encode(in any, opts []Option) (input []byte, o options, err error) {
 func decode[T any](out output, err error) (value T, _ error) {
 	if err != nil {
 		return value, err
+	}
+	if raw, ok := any(&value).(*Raw); ok {
+		*raw = out.body
+		return value, nil
 	}
 	if err := decodeValue(out.body, cmp.Or(out.contentType, typeBytes), &value); err != nil {
 		return value, fmt.Errorf("the function has run, but its output is no %T: %w", value, err)

@@ -90,7 +90,7 @@ func (r *remote) submitMerged(ctx context.Context, call *member) (Receipt, error
 		call.id = newIDs(1)[0]
 		return r.submitAlone(ctx, call.id, call.encoded)
 	}
-	if len(call.input) > wire.MaxSubmittedBody || ctx.Err() != nil {
+	if len(call.input) > wire.MaxSubmittedBody || call.trace != "" || ctx.Err() != nil {
 		return alone()
 	}
 	call.deadline, _ = ctx.Deadline()

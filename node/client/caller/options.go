@@ -21,11 +21,12 @@ const (
 	Low    Priority = wire.PriorityLow
 )
 
-// Option changes a call or a message. Only [WithRoutingKey] applies to Invoke.
+// Option changes a call or a message. Only [WithRoutingKey] and [WithTrace] apply to Invoke.
 type Option func(*options)
 
 type options struct {
 	key   string
+	trace string
 	async client.AsyncOptions
 	// hasDelay tells a delay of 0 from a queue's default.
 	hasDelay bool
@@ -89,3 +90,6 @@ func WithGroup(name string) Option { return func(o *options) { o.async.Group = n
 
 // WithPriority lets a submitted call or a message go before, or after, the others that wait.
 func WithPriority(p Priority) Option { return func(o *options) { o.async.Priority = string(p) } }
+
+// WithTrace makes a call of Submit or Invoke continue the trace that a W3C traceparent names. Such a submission has a request of its own.
+func WithTrace(traceparent string) Option { return func(o *options) { o.trace = traceparent } }

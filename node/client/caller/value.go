@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 )
 
-// The SDK for functions has the same file. The two modules share no code, so that each stays small.
+// The SDK for functions has the same rules in a file of its own, so that this module needs no other.
 
 const (
 	typeJSON  = "application/json"

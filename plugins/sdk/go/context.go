@@ -53,6 +53,8 @@ type Invocation struct {
 	// App, Function and Version identify the running function.
 	App, Function string
 	Version       uint64
+	// Task is the task that the call runs, or empty.
+	Task string
 	// Node is the id of the node running the call.
 	Node string
 	// Deadline is when the call times out, or zero if there
@@ -132,6 +134,7 @@ func (i *Invocation) fill(head *frame.Invoke) {
 	i.App = head.App
 	i.Function = head.Function
 	i.Version = head.Version
+	i.Task = head.Task
 	i.Node = head.Node
 	i.ContentType = head.ContentType
 	i.Trace = head.Trace

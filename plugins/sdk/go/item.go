@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/plugins/frame"
+	"github.com/covey-dev/covey/plugins/sdk/go/internal/value"
 )
 
 // Store is a table or bucket in the function's app. Its methods need a context from a
@@ -46,7 +47,7 @@ type Item struct {
 
 // Decode unmarshals the JSON value into v.
 func (i *Item) Decode(v any) error {
-	if err := unmarshal(i.Value, v); err != nil {
+	if err := value.Unmarshal(i.Value, v); err != nil {
 		return fmt.Errorf("decode item %s: %w", i.Key, err)
 	}
 	return nil

@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/covey-dev/covey/plugins/frame"
+	"github.com/covey-dev/covey/plugins/sdk/go/internal/value"
 )
 
 // Platform handles host calls in a unit test. Package coveytest has one that keeps its data in memory.
@@ -60,7 +61,7 @@ func route(ctx context.Context, request *frame.HostRequest, payload []byte) (*ho
 		return nil, errNoCall
 	}
 	request.RequestID = c.invocation.RequestID
-	if c.invocation.Trace != "" {
+	if c.invocation.Trace != "" && request.Attributes.Get(frame.OptionTrace) == "" {
 		request.Attributes = append(request.Attributes, frame.Attribute{Name: frame.OptionTrace, Value: c.invocation.Trace})
 	}
 	if deadline, ok := ctx.Deadline(); ok {
@@ -94,10 +95,10 @@ func callFake(ctx context.Context, p Platform, request *frame.HostRequest, paylo
 func encodePayload(payload any) ([]byte, string, error) {
 	if data, ok := payload.([]byte); ok {
 		// The parameter lets a version that was deployed without exact values go on parsing such bytes as JSON.
-		return data, typeBytes + "; type=bytes", nil
+		return data, value.TypeBytes + "; type=bytes", nil
 	}
 	if text, ok := payload.(string); ok && !utf8.ValidString(text) {
-		return nil, "", fmt.Errorf("encode payload: %w", errNotUTF8)
+		return nil, "", fmt.Errorf("encode payload: %w", value.ErrNotUTF8)
 	}
 	return encode(payload)
 }

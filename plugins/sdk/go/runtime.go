@@ -5,6 +5,7 @@ package covey
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -101,6 +102,14 @@ func (r *runtime) serve(o *hosting.Options) error {
 		return nil
 	} else if err != nil {
 		return err
+	}
+	if len(o.Tasks) > 0 {
+		declared, err := json.Marshal(o.Tasks)
+		if err != nil {
+			return r.initFailed(fmt.Errorf("declare the tasks: %w", err))
+		} else if err := r.session.Send(frame.TasksFrame, nil, declared); err != nil {
+			return err
+		}
 	}
 	r.initTime.Store(int64(time.Since(r.started)))
 	if err := r.session.Send(frame.Ready, nil, nil); err != nil {

@@ -5,6 +5,7 @@ import (
 	"io"
 
 	"github.com/covey-dev/covey/plugins/sdk/go/internal/hosting"
+	"github.com/covey-dev/covey/plugins/sdk/go/internal/value"
 )
 
 // Option changes how a function is served.
@@ -43,14 +44,14 @@ func Serve(handler func(ctx context.Context, payload []byte) ([]byte, error), op
 func ServeJSON[In, Out any](handler func(ctx context.Context, in In) (Out, error), opts ...Option) {
 	serve(func(c *call) ([]byte, error) {
 		var in In
-		if err := decodeValue(c.payload, c.invocation.ContentType, &in); err != nil {
+		if err := value.Decode(c.payload, c.invocation.ContentType, &in); err != nil {
 			return nil, Final(&Error{Type: "InvalidInput", Message: err.Error()})
 		}
 		out, err := handler(c, in)
 		if err != nil {
 			return nil, err
 		}
-		b, contentType, err := encodeValue(out)
+		b, contentType, err := value.Encode(out)
 		if err != nil {
 			return nil, Final(&Error{Type: "BadResult", Message: "the handler has finished, but its result cannot be encoded: " + err.Error()})
 		}

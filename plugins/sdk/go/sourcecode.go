@@ -5,7 +5,7 @@ import (
 	"io/fs"
 )
 
-//go:embed *.go coveytest/*.go wasmhttp/*.go runtimesdk/*.go internal/*/*.go
+//go:embed *.go coveytest/*.go wasmhttp/*.go runtimesdk/*.go tasks/*.go internal/*/*.go
 var sourceCode embed.FS
 
 // SourceCode returns this module's Go files, which the covey command copies into projects.

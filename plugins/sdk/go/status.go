@@ -96,7 +96,7 @@ func Status(ctx context.Context, id string, options ...CallOption) (*CallStatus,
 }
 
 // Wait returns the output of a submitted call once that has ended, or [ErrFailed] or [ErrCancelled]. The waiting call keeps
-// its place and its timeout, so a function that waits for its own calls can starve them. The end of ctx cancels nothing.
+// its place and its timeout, so a handler that waits for calls of itself can starve them. The end of ctx cancels nothing.
 func Wait(ctx context.Context, id string, options ...CallOption) ([]byte, error) {
 	s := CallStatus{Status: "waiting"}
 	for !s.Done() {

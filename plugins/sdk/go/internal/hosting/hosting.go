@@ -16,8 +16,16 @@ type Handler = func(ctx context.Context, payload []byte, w io.Writer) ([]byte, e
 type Options struct {
 	Init     []func(context.Context) error
 	Shutdown []func()
+	// Tasks are declared to the node. The handler finds the one to run in the invocation.
+	Tasks []Task
 	// Load, if set, returns the handler for the function in SETUP. That replaces the program's own.
 	Load func(context.Context, *frame.Setup) (Handler, error)
+}
+
+// Task is a declaration with its handler.
+type Task struct {
+	frame.Task
+	Run func(ctx context.Context, payload []byte) ([]byte, error) `json:"-"`
 }
 
 // CallKey is the context key of the current call, which is a [Call].

@@ -1,4 +1,6 @@
-package covey
+// Package value encodes and decodes typed inputs and outputs. Package caller has the same rules in a file of its own,
+// so that its module needs no other.
+package value
 
 import (
 	"bytes"
@@ -10,53 +12,73 @@ import (
 	"unicode/utf8"
 )
 
-// Package caller has the same file. The two modules share no code, so that each stays small.
-
+// The content types of values.
 const (
-	typeJSON  = "application/json"
-	typeBytes = "application/octet-stream"
+	TypeJSON  = "application/json"
+	TypeBytes = "application/octet-stream"
 )
 
-var errNotUTF8 = errors.New("the text is not in UTF-8; send it as bytes")
+// ErrNotUTF8 refuses a string that JSON would change.
+var ErrNotUTF8 = errors.New("the text is not in UTF-8; send it as bytes")
 
-// encodeValue returns the body and the content type of a typed input or output. Only a []byte is not JSON.
-func encodeValue(value any) (body []byte, contentType string, err error) {
+// Encode returns the body and the content type of a typed input or output. Only a []byte is not JSON.
+func Encode(value any) (body []byte, contentType string, err error) {
 	if data, ok := value.([]byte); ok {
-		return data, typeBytes, nil
+		return data, TypeBytes, nil
 	}
 	if text, ok := value.(string); ok && !utf8.ValidString(text) {
-		return nil, "", errNotUTF8
+		return nil, "", ErrNotUTF8
 	}
 	body, err = json.Marshal(value)
-	return body, typeJSON, err
+	return body, TypeJSON, err
 }
 
-// decodeValue decodes a body into the value that to points to. Text fits a string, bytes fit a []byte, and both fit
+// Decode decodes a body into the value that to points to. Text fits a string, bytes fit a []byte, and both fit
 // an any. For all other types, the body must be JSON. An empty one then leaves the value as it is.
-func decodeValue(body []byte, contentType string, to any) error {
+func Decode(body []byte, contentType string, to any) error {
+	return decode(body, contentType, to, json.Unmarshal)
+}
+
+// DecodeStrict is like [Decode], but also fails for a member of an object that its struct has no field for.
+func DecodeStrict(body []byte, contentType string, to any) error {
+	return decode(body, contentType, to, func(body []byte, to any) error {
+		decoder := json.NewDecoder(bytes.NewReader(body))
+		decoder.DisallowUnknownFields()
+		if err := decoder.Decode(to); err != nil {
+			return err
+		} else if len(bytes.TrimSpace(body[decoder.InputOffset():])) > 0 {
+			return errors.New("json: more text follows the value")
+		}
+		return nil
+	})
+}
+
+func decode(body []byte, contentType string, to any, parse func([]byte, any) error) error {
 	mediaType, _, _ := strings.Cut(strings.ToLower(contentType), ";")
 	target := reflect.ValueOf(to).Elem()
 	isAny := target.Type() == reflect.TypeFor[any]()
 	switch {
 	case mediaType == "text/plain" && (isAny || target.Kind() == reflect.String):
 		if !utf8.Valid(body) {
-			return errNotUTF8
+			return ErrNotUTF8
 		}
 		text, _ := json.Marshal(string(body)) // as JSON, it also reaches the type's own UnmarshalText
 		return json.Unmarshal(text, to)
-	case mediaType == typeBytes && (isAny || target.Type() == reflect.TypeFor[[]byte]()):
+	case mediaType == TypeBytes && (isAny || target.Type() == reflect.TypeFor[[]byte]()):
 		target.Set(reflect.ValueOf(append([]byte{}, body...))) // the body may be valid only during the call
 		return nil
 	case len(body) == 0:
 		return nil
 	}
-	return unmarshal(body, to)
+	return unmarshal(body, to, parse)
 }
 
-// unmarshal is [json.Unmarshal], but skips a byte order mark, and fails instead of rounding an integer that goes into an any.
-func unmarshal(body []byte, to any) error {
+// Unmarshal is [json.Unmarshal], but skips a byte order mark, and fails instead of rounding an integer that goes into an any.
+func Unmarshal(body []byte, to any) error { return unmarshal(body, to, json.Unmarshal) }
+
+func unmarshal(body []byte, to any, parse func([]byte, any) error) error {
 	body = bytes.TrimPrefix(body, []byte("\uFEFF"))
-	if err := json.Unmarshal(body, to); err != nil {
+	if err := parse(body, to); err != nil {
 		return err
 	}
 	if !hasLongNumber(body) {

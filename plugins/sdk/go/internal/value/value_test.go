@@ -1,4 +1,4 @@
-package covey
+package value
 
 import (
 	"encoding/json"
@@ -17,17 +17,17 @@ func TestValueFitsItsTypeOrIsRefused(t *testing.T) {
 		refused                 bool
 	}{
 		{name: "text", body: "order-7", contentType: text, want: orderID("order-7")},
-		{name: "JSON string", body: `"order-7"`, contentType: typeJSON, want: "order-7"},
+		{name: "JSON string", body: `"order-7"`, contentType: TypeJSON, want: "order-7"},
 		{name: "JSON that a browser sends as text", body: `{"ID":7}`, contentType: text, want: order{7}},
-		{name: "JSON in a file", body: `{"ID":7}`, contentType: typeBytes, want: json.RawMessage(`{"ID":7}`)},
-		{name: "bytes", body: `"AA=="`, contentType: typeBytes, want: []byte(`"AA=="`)},
-		{name: "base64 of an earlier caller", body: `"AA=="`, contentType: typeJSON, want: []byte{0}},
-		{name: "large integer", body: large, contentType: typeJSON, want: order{9007199254740993}},
-		{name: "large integer in an any", body: large, contentType: typeJSON, want: map[string]any{}, refused: true},
+		{name: "JSON in a file", body: `{"ID":7}`, contentType: TypeBytes, want: json.RawMessage(`{"ID":7}`)},
+		{name: "bytes", body: `"AA=="`, contentType: TypeBytes, want: []byte(`"AA=="`)},
+		{name: "base64 of an earlier caller", body: `"AA=="`, contentType: TypeJSON, want: []byte{0}},
+		{name: "large integer", body: large, contentType: TypeJSON, want: order{9007199254740993}},
+		{name: "large integer in an any", body: large, contentType: TypeJSON, want: map[string]any{}, refused: true},
 		{name: "text in Latin-1", body: "\xfc", contentType: text, want: "", refused: true},
 	} {
 		got := reflect.New(reflect.TypeOf(tt.want))
-		err := decodeValue([]byte(tt.body), tt.contentType, got.Interface())
+		err := Decode([]byte(tt.body), tt.contentType, got.Interface())
 		if (err != nil) != tt.refused || err == nil && !reflect.DeepEqual(got.Elem().Interface(), tt.want) {
 			t.Errorf("%s: got %#v, %v", tt.name, got.Elem().Interface(), err)
 		}
