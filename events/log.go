@@ -36,7 +36,9 @@ type Work struct {
 	Queue string
 	// Version is the number of the version that the tasks call, or 0.
 	Version uint64
-	Tasks   []*Task
+	// Pool is [SharedTask.Pool], or empty.
+	Pool  string
+	Tasks []*Task
 	// Wanted replaces Tasks: another node has room for the lease of Queue that the request has offered.
 	Wanted bool
 	// Transit is how long the response with these tasks took to arrive, once it had begun.
@@ -115,6 +117,8 @@ type Policy struct {
 	Exclusive bool
 	// Place, if set, says which nodes may lease a message of a served queue. It must be fast.
 	Place func(*eventspb.Stored) Placement
+	// Task is set if the messages call one, and the queue shares its function's places.
+	Task SharedTask
 	// Mixed means that Place may name different versions for different messages.
 	Mixed bool
 	// Slots is for engines outside the cluster, which cannot Place. If set, it returns how many of the
@@ -128,6 +132,16 @@ type Policy struct {
 	Accept func(*eventspb.Message) bool
 	// Retention is how long a stream keeps records that every subscriber has seen.
 	Retention time.Duration
+}
+
+// SharedTask describes a queue that shares one window, and each node's places, with the queues of a function's other tasks.
+type SharedTask struct {
+	// Pool names what they share. It replaces the queue's name in [HoldKey].
+	Pool, Name string
+	// Priority stands for that of the messages which have the normal one.
+	Priority eventspb.Priority
+	// SingleAttempt means that no node may lease a message before it has a place.
+	SingleAttempt bool
 }
 
 // Placement says where a message may run. Its zero value allows any node.

@@ -148,6 +148,8 @@ func (c *Config) Validate() error {
 type Key struct {
 	App, Function string
 	Version       uint64
+	// Jobs selects the instances for those of the version's tasks that are jobs.
+	Jobs bool
 }
 
 // String returns the key as "app/function:version".
@@ -182,7 +184,7 @@ type Spec struct {
 	Memory int64
 	// Scratch is the size of each instance's disk for temporary files, or 0 for none.
 	Scratch int64
-	// Timeout bounds one call from its start in an instance to its last byte.
+	// Timeout bounds one call from its start in an instance to its last byte. The call of a task brings its own, which is no longer.
 	Timeout time.Duration
 	// Extension is how much [Executor.Renew] may add to that.
 	Extension time.Duration

@@ -57,7 +57,9 @@ func (e *Executor) noMemory(n int64) error {
 
 // timeoutError returns the plugins.ErrTimeout of a call of spec's version.
 func timeoutError(spec *Spec, call *plugins.Call) error {
-	if timeout := spec.timeoutOf(call); timeout > spec.Timeout {
+	if call.Task != "" {
+		return fmt.Errorf("%w after %v; give task %s a higher timeout, or make it faster", plugins.ErrTimeout, call.Timeout, call.Task)
+	} else if timeout := spec.timeoutOf(call); timeout > spec.Timeout {
 		return fmt.Errorf("%w after %v; for longer calls, set job: true, or deploy with --set job=true", plugins.ErrTimeout, timeout)
 	}
 	return fmt.Errorf("%w after %v; deploy with a higher --timeout or make the function faster", plugins.ErrTimeout, spec.Timeout)

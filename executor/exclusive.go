@@ -18,7 +18,7 @@ func (in *instance) awaitStop(ctx context.Context, err error) {
 	}
 	var settled <-chan struct{}
 	if in.spec.traits().WebServer { // a server does not say when it has dropped a request
-		in.stop(stop{afterCalls, "it may still be processing an ordered event that timed out or was cancelled", in.spec.Timeout})
+		in.stop(stop{afterCalls, "it may still be processing an ordered event that timed out or was cancelled", in.p.spec.Load().Timeout})
 	} else if c, ok := errors.AsType[settler](err); ok {
 		settled = c.Settled()
 	}

@@ -221,7 +221,7 @@ func (e *Executor) Invoke(ctx context.Context, spec *Spec, req *plugins.Call) (*
 			return nil, err
 		}
 		share := 0
-		if entered != nil && !req.Synchronous() {
+		if spec.Capped && !req.Synchronous() {
 			share = entered.share()
 		}
 		g, err := p.acquire(ctx, req, share)
@@ -237,7 +237,7 @@ func (e *Executor) Invoke(ctx context.Context, spec *Spec, req *plugins.Call) (*
 		}
 		p.remember(req.Session, g.slot.in)
 		g.slot.functionLimiter = entered // released with the slot
-		if err := entered.confirm(); err != nil {
+		if err := entered.confirm(spec); err != nil {
 			p.release(g.slot, time.Now(), 0)
 			return nil, err
 		}

@@ -88,6 +88,8 @@ type launched struct {
 	written func(sandbox.WrittenQuery) sandbox.Written
 	// listeners is [sandbox.Process.Listeners], or nil.
 	listeners func() []netip.AddrPort
+	// tasks is [plugins.Client.Tasks]. It may be nil.
+	tasks func() []byte
 	// linkInput is [sandbox.Process.LinkInput], and takesInputFiles [plugins.Client.TakesInputFiles]. Both may be nil.
 	linkInput       func(file, name string) (string, func(), error)
 	takesInputFiles func() bool

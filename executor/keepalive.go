@@ -105,7 +105,7 @@ func (e *Executor) pruneMemoryWaiters(now time.Time) {
 // reordered. Only Run's goroutine calls it.
 func (e *Executor) announce() {
 	for key, p := range *e.pools.Load() {
-		warm := p.load().Instances > 0 && !p.spec.Load().Provisional
+		warm := p.load().Instances > 0 && !p.spec.Load().Provisional && !key.Jobs
 		if warm == p.warm {
 			continue
 		}

@@ -123,6 +123,9 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 			call.Queue = parent.Queue
 			call.Group = parent.Group
 			call.RequestID = cmp.Or(parent.RequestID, call.RequestID)
+			if parent.Task != "" && awaitsCalls(call) {
+				defer in.p.e.functionLimiters.of(in.p.e, in.p.key).awaitCalls(call.RequestID, parent.Task)()
+			}
 			return l.host(ctx, guest, call)
 		}
 	}
@@ -151,6 +154,7 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 
 		linkInput:       sp.process.LinkInput,
 		takesInputFiles: client.TakesInputFiles,
+		tasks:           client.Tasks,
 		close: func() {
 			in.attached.release()
 			in.sibling.Leave()

@@ -47,7 +47,9 @@ func billedMemory(in *instance) int64 { return min(max(in.spec.Memory, in.charge
 
 // timeoutOf returns how long a call may run, without any extension.
 func (s *Spec) timeoutOf(call *plugins.Call) time.Duration {
-	if call.Watched {
+	if call.Task != "" {
+		return call.Timeout
+	} else if call.Watched {
 		return max(s.Timeout, s.WatchedTimeout)
 	}
 	return s.Timeout

@@ -240,6 +240,8 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 	}
 	if entered != nil {
 		entered.leave()
+	}
+	if entered != nil && p.spec.Load().Capped {
 		p.servePlaces()
 	}
 }

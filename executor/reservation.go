@@ -57,8 +57,16 @@ type functionLimiter struct {
 	running, waiting atomic.Int32
 
 	mu    sync.Mutex
-	queue []chan error // guarded by mu; each receives nil if admitted, or an error
+	queue []queuedCall // guarded by mu
 	bytes int64        // guarded by mu; payloads of the queued calls
+	// awaiting holds the running calls of tasks that wait for other calls, by request ID. See stall.go.
+	awaiting map[string]awaitingCall // guarded by mu
+}
+
+type queuedCall struct {
+	task string
+	// turn receives nil if the call is admitted, or an error.
+	turn chan error
 }
 
 // shareLocked returns the current share. Holding the lock ensures that the node cannot
@@ -83,6 +91,10 @@ func (l *functionLimiter) share() int {
 
 // enter admits a call, queueing it in FIFO order if necessary.
 func (l *functionLimiter) enter(ctx context.Context, spec *Spec, req *plugins.Call) error {
+	if !spec.Capped { // a task's call is only counted
+		l.running.Add(1)
+		return nil
+	}
 	payload := int64(len(req.Body))
 	l.mu.Lock()
 	share, err := l.shareLocked()
@@ -92,7 +104,7 @@ func (l *functionLimiter) enter(ctx context.Context, spec *Spec, req *plugins.Ca
 		l.mu.Unlock()
 		l.refuse("no_leader")
 		return err
-	case len(l.queue) == 0 && int(l.running.Load()) < share:
+	case len(l.queue) == 0 && int(l.running.Load()) < share, share > 0 && l.lendsLocked(req.Task):
 		l.running.Add(1)
 		l.mu.Unlock()
 		return nil
@@ -105,7 +117,7 @@ func (l *functionLimiter) enter(ctx context.Context, spec *Spec, req *plugins.Ca
 		return ErrMaxConcurrency
 	}
 	turn := make(chan error, 1)
-	l.queue = append(l.queue, turn)
+	l.queue = append(l.queue, queuedCall{req.Task, turn})
 	l.waiting.Store(int32(len(l.queue)))
 	l.bytes += payload
 	l.mu.Unlock()
@@ -138,7 +150,7 @@ func (l *functionLimiter) await(ctx context.Context, deadline time.Time, limit t
 	}
 	l.mu.Lock()
 	left := len(l.queue)
-	l.queue = slices.DeleteFunc(l.queue, func(c chan error) bool { return c == turn })
+	l.queue = slices.DeleteFunc(l.queue, func(c queuedCall) bool { return c.turn == turn })
 	l.waiting.Store(int32(len(l.queue)))
 	left -= len(l.queue)
 	l.mu.Unlock()
@@ -155,14 +167,14 @@ func (l *functionLimiter) await(ctx context.Context, deadline time.Time, limit t
 }
 
 // confirm rechecks the share once an admitted call has a slot, because the share may
-// have expired during a cold start. l may be nil.
-func (l *functionLimiter) confirm() error {
-	if l == nil {
+// have expired during a cold start.
+func (l *functionLimiter) confirm(spec *Spec) error {
+	if !spec.Capped {
 		return nil
 	}
 	l.mu.Lock()
 	share, err := l.shareLocked()
-	over := int(l.running.Load()) > share
+	over := int(l.running.Load())-len(l.awaiting) > share
 	l.mu.Unlock()
 	switch {
 	case err != nil:
@@ -205,9 +217,10 @@ func (l *functionLimiter) serve() {
 		} else {
 			l.refuse(reason)
 		}
-		l.queue[0] <- err
+		l.queue[0].turn <- err
 		l.queue = l.queue[1:]
 	}
+	l.lendLocked()
 	l.waiting.Store(int32(len(l.queue)))
 }
 
@@ -216,9 +229,9 @@ func (l *functionLimiter) refuse(reason string) {
 }
 
 // enter admits a call under the concurrency limit. It returns a nil limiter if the
-// function has no reservation.
+// function has no reservation and no tasks.
 func (e *Executor) enter(ctx context.Context, spec *Spec, req *plugins.Call) (*functionLimiter, error) {
-	if !spec.Capped {
+	if !spec.Capped && req.Task == "" {
 		return nil, nil
 	}
 	g := e.functionLimiters.of(e, spec.Key)

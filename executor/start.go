@@ -153,6 +153,9 @@ func (p *pool) markReady(in *instance) {
 		p.core.Retire(&in.Instance)
 		return
 	}
+	if in.tasks != nil {
+		p.tasks = in.tasks()
+	}
 	in.readyAt = now
 	in.lastUsed = now
 	started.Took = now.Sub(in.requestedAt) - in.preparedIn // later starts need no preparation

@@ -33,12 +33,7 @@ type Started struct {
 
 // Started describes an instance of a version that is ready and has served no call, or returns the zero value.
 func (e *Executor) Started(spec *Spec) (s Started) {
-	pools := *e.pools.Load()
-	key := spec.Key
-	for pools[key] != nil && pools[key].spec.Load().Nonce != spec.Nonce { // another deploy has the number; see Spec.successor
-		key.Version++
-	}
-	p := pools[key]
+	p := e.checkedPool(spec)
 	if p == nil {
 		return s
 	}
@@ -61,6 +56,27 @@ func (e *Executor) Started(spec *Spec) (s Started) {
 		s.Download = "it writes " + setting.Rounded(cached) + " to $HOME/.cache"
 	}
 	return s
+}
+
+// Tasks returns [plugins.Conn.Tasks] of the last instance that has become ready for a version's check.
+func (e *Executor) Tasks(spec *Spec) []byte {
+	p := e.checkedPool(spec)
+	if p == nil {
+		return nil
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.tasks
+}
+
+// checkedPool returns the pool in which a version was checked, or nil.
+func (e *Executor) checkedPool(spec *Spec) *pool {
+	pools := *e.pools.Load()
+	key := spec.Key
+	for pools[key] != nil && pools[key].spec.Load().Nonce != spec.Nonce { // another deploy has the number; see Spec.successor
+		key.Version++
+	}
+	return pools[key]
 }
 
 // noteLookup is told the names that the instance resolves.

@@ -130,9 +130,9 @@ func (s *slot) expire() (killed bool) {
 
 // longestCall returns the stop.within that lets every call finish that has a timeout.
 func (in *instance) longestCall() time.Duration {
-	timeout := in.spec.Timeout
+	timeout := in.p.spec.Load().Timeout // the instance of a start check has begun before its tasks were known
 	if in.watched.Load() {
-		timeout = in.spec.WatchedTimeout
+		timeout = max(timeout, in.spec.WatchedTimeout)
 	}
 	return timeout + in.spec.Extension + cancelGrace
 }

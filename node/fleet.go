@@ -89,8 +89,10 @@ func (n *Node) specs(view *state.View) []executor.Spec {
 	}
 	for _, f := range view.StoredFunctions("") {
 		for _, ver := range f.Versions {
-			if spec, ok := invoke.SpecOn(view, n.cluster.ID(), ver); ok {
-				specs = append(specs, spec)
+			for _, pool := range invoke.Pools(ver) {
+				if spec, ok := invoke.SpecOn(view, n.cluster.ID(), pool); ok {
+					specs = append(specs, spec)
+				}
 			}
 		}
 	}

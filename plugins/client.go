@@ -163,6 +163,9 @@ func (c *Client) ReportsUsage() bool { return c.protocol == c.runner.frames }
 // Serial is [Conn.Serial].
 func (c *Client) Serial() bool { return c.runner.frames.Serial() }
 
+// Tasks is [Conn.Tasks].
+func (c *Client) Tasks() []byte { return c.runner.frames.Tasks() }
+
 // TakesInputFiles is [Conn.TakesInputFiles].
 func (c *Client) TakesInputFiles() bool { return c.runner.frames.TakesInputFiles() }
 

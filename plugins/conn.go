@@ -1,6 +1,7 @@
 package plugins
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -76,7 +77,8 @@ type Conn struct {
 	mu      sync.Mutex
 	hello   Hello
 	greeted bool
-	initErr error // why initialisation failed
+	tasks   []byte // the body of TASKS
+	initErr error  // why initialisation failed
 }
 
 var _ protocol = (*Conn)(nil)
@@ -144,6 +146,11 @@ func (c *Conn) control(h frame.Header, payload []byte) error {
 		}
 		c.serial.Store(h.Flags&frame.FlagSerial != 0)
 		close(c.ready)
+	case frame.TasksFrame:
+		if !c.greeted || isClosed(c.ready) {
+			return fmt.Errorf("%w: TASKS out of order", frame.ErrProtocol)
+		}
+		c.tasks = bytes.Clone(payload[h.Head:])
 	case frame.Exit:
 		var exit frame.WorkerExit
 		if err := exit.Parse(payload[h.Head:]); err != nil {
@@ -280,6 +287,13 @@ func (c *Conn) TakesInputFiles() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.hello.Attributes.Get(frame.InputAttribute) != ""
+}
+
+// Tasks returns the JSON in which a ready instance has declared its tasks, or nil.
+func (c *Conn) Tasks() []byte {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.tasks
 }
 
 // openBulkConn creates a connection and sends its other end to the instance.

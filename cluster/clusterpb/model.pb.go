@@ -863,6 +863,11 @@ type VersionConfig struct {
 	Screened bool `protobuf:"varint,601,opt,name=screened,proto3" json:"screened,omitempty"`
 	// Patterns of the package's files that public routes serve although they look private.
 	Publish []string `protobuf:"bytes,602,rep,name=publish,proto3" json:"publish,omitempty"`
+	// The tasks that the start check has found in the code, sorted by name. Their settings replace those
+	// of task_defaults, and are replaced by those of task_overrides, which is sorted too.
+	DeclaredTasks []*Task `protobuf:"bytes,700,rep,name=declared_tasks,json=declaredTasks,proto3" json:"declared_tasks,omitempty"`
+	TaskDefaults  *Task   `protobuf:"bytes,701,opt,name=task_defaults,json=taskDefaults,proto3" json:"task_defaults,omitempty"`
+	TaskOverrides []*Task `protobuf:"bytes,702,rep,name=task_overrides,json=taskOverrides,proto3" json:"task_overrides,omitempty"`
 	// Only the live version may run, because its instances own data and serve that to those of every version.
 	SingleVersion bool `protobuf:"varint,520,opt,name=single_version,json=singleVersion,proto3" json:"single_version,omitempty"`
 	// The bucket in which instances keep their data. Apart from functions, only a deployer may write to it.
@@ -1268,6 +1273,27 @@ func (x *VersionConfig) GetPublish() []string {
 	return nil
 }
 
+func (x *VersionConfig) GetDeclaredTasks() []*Task {
+	if x != nil {
+		return x.DeclaredTasks
+	}
+	return nil
+}
+
+func (x *VersionConfig) GetTaskDefaults() *Task {
+	if x != nil {
+		return x.TaskDefaults
+	}
+	return nil
+}
+
+func (x *VersionConfig) GetTaskOverrides() []*Task {
+	if x != nil {
+		return x.TaskOverrides
+	}
+	return nil
+}
+
 func (x *VersionConfig) GetSingleVersion() bool {
 	if x != nil {
 		return x.SingleVersion
@@ -1345,6 +1371,158 @@ func (x *VersionConfig) GetExactValues() bool {
 	return false
 }
 
+// Task holds settings of a named entry of a function. A zero value sets nothing. The fields have the names of frame.Task's JSON.
+type Task struct {
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Name         string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	TimeoutMs    uint64                 `protobuf:"varint,2,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
+	Attempts     uint32                 `protobuf:"varint,3,opt,name=attempts,proto3" json:"attempts,omitempty"`
+	MinBackoffMs uint64                 `protobuf:"varint,4,opt,name=min_backoff_ms,json=minBackoffMs,proto3" json:"min_backoff_ms,omitempty"`
+	MaxBackoffMs uint64                 `protobuf:"varint,5,opt,name=max_backoff_ms,json=maxBackoffMs,proto3" json:"max_backoff_ms,omitempty"`
+	MaxAgeMs     uint64                 `protobuf:"varint,6,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"`
+	// In calls per second.
+	Rate                float64 `protobuf:"fixed64,7,opt,name=rate,proto3" json:"rate,omitempty"`
+	MaxConcurrency      uint32  `protobuf:"varint,8,opt,name=max_concurrency,json=maxConcurrency,proto3" json:"max_concurrency,omitempty"`
+	GroupRate           float64 `protobuf:"fixed64,9,opt,name=group_rate,json=groupRate,proto3" json:"group_rate,omitempty"`
+	GroupMaxConcurrency uint32  `protobuf:"varint,10,opt,name=group_max_concurrency,json=groupMaxConcurrency,proto3" json:"group_max_concurrency,omitempty"`
+	// "high", "normal" or "low".
+	Priority string `protobuf:"bytes,11,opt,name=priority,proto3" json:"priority,omitempty"`
+	Job      *bool  `protobuf:"varint,12,opt,name=job,proto3,oneof" json:"job,omitempty"`
+	// As in Schedule, or "none".
+	Schedule      string `protobuf:"bytes,13,opt,name=schedule,proto3" json:"schedule,omitempty"`
+	Zone          string `protobuf:"bytes,14,opt,name=zone,proto3" json:"zone,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Task) Reset() {
+	*x = Task{}
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Task) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Task) ProtoMessage() {}
+
+func (x *Task) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Task.ProtoReflect.Descriptor instead.
+func (*Task) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Task) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Task) GetTimeoutMs() uint64 {
+	if x != nil {
+		return x.TimeoutMs
+	}
+	return 0
+}
+
+func (x *Task) GetAttempts() uint32 {
+	if x != nil {
+		return x.Attempts
+	}
+	return 0
+}
+
+func (x *Task) GetMinBackoffMs() uint64 {
+	if x != nil {
+		return x.MinBackoffMs
+	}
+	return 0
+}
+
+func (x *Task) GetMaxBackoffMs() uint64 {
+	if x != nil {
+		return x.MaxBackoffMs
+	}
+	return 0
+}
+
+func (x *Task) GetMaxAgeMs() uint64 {
+	if x != nil {
+		return x.MaxAgeMs
+	}
+	return 0
+}
+
+func (x *Task) GetRate() float64 {
+	if x != nil {
+		return x.Rate
+	}
+	return 0
+}
+
+func (x *Task) GetMaxConcurrency() uint32 {
+	if x != nil {
+		return x.MaxConcurrency
+	}
+	return 0
+}
+
+func (x *Task) GetGroupRate() float64 {
+	if x != nil {
+		return x.GroupRate
+	}
+	return 0
+}
+
+func (x *Task) GetGroupMaxConcurrency() uint32 {
+	if x != nil {
+		return x.GroupMaxConcurrency
+	}
+	return 0
+}
+
+func (x *Task) GetPriority() string {
+	if x != nil {
+		return x.Priority
+	}
+	return ""
+}
+
+func (x *Task) GetJob() bool {
+	if x != nil && x.Job != nil {
+		return *x.Job
+	}
+	return false
+}
+
+func (x *Task) GetSchedule() string {
+	if x != nil {
+		return x.Schedule
+	}
+	return ""
+}
+
+func (x *Task) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
 // Permissions holds rules in the notation of internal/permission.
 type Permissions struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1355,7 +1533,7 @@ type Permissions struct {
 
 func (x *Permissions) Reset() {
 	*x = Permissions{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[6]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1367,7 +1545,7 @@ func (x *Permissions) String() string {
 func (*Permissions) ProtoMessage() {}
 
 func (x *Permissions) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[6]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1380,7 +1558,7 @@ func (x *Permissions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Permissions.ProtoReflect.Descriptor instead.
 func (*Permissions) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{6}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Permissions) GetRules() []string {
@@ -1403,7 +1581,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[7]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1415,7 +1593,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[7]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1428,7 +1606,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{7}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Grant) GetApp() string {
@@ -1472,7 +1650,7 @@ type Provision struct {
 
 func (x *Provision) Reset() {
 	*x = Provision{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[8]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1484,7 +1662,7 @@ func (x *Provision) String() string {
 func (*Provision) ProtoMessage() {}
 
 func (x *Provision) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[8]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1497,7 +1675,7 @@ func (x *Provision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Provision.ProtoReflect.Descriptor instead.
 func (*Provision) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{8}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Provision) GetCount() uint32 {
@@ -1547,7 +1725,7 @@ type Rate struct {
 
 func (x *Rate) Reset() {
 	*x = Rate{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[9]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1559,7 +1737,7 @@ func (x *Rate) String() string {
 func (*Rate) ProtoMessage() {}
 
 func (x *Rate) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[9]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1572,7 +1750,7 @@ func (x *Rate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rate.ProtoReflect.Descriptor instead.
 func (*Rate) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{9}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Rate) GetPerSecond() float64 {
@@ -1603,7 +1781,7 @@ type Version struct {
 
 func (x *Version) Reset() {
 	*x = Version{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[10]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1615,7 +1793,7 @@ func (x *Version) String() string {
 func (*Version) ProtoMessage() {}
 
 func (x *Version) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[10]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1628,7 +1806,7 @@ func (x *Version) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Version.ProtoReflect.Descriptor instead.
 func (*Version) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{10}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Version) GetNumber() uint64 {
@@ -1681,7 +1859,7 @@ type Alias struct {
 
 func (x *Alias) Reset() {
 	*x = Alias{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[11]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1693,7 +1871,7 @@ func (x *Alias) String() string {
 func (*Alias) ProtoMessage() {}
 
 func (x *Alias) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[11]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1706,7 +1884,7 @@ func (x *Alias) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alias.ProtoReflect.Descriptor instead.
 func (*Alias) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{11}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Alias) GetName() string {
@@ -1784,7 +1962,7 @@ type Function struct {
 
 func (x *Function) Reset() {
 	*x = Function{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[12]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1796,7 +1974,7 @@ func (x *Function) String() string {
 func (*Function) ProtoMessage() {}
 
 func (x *Function) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[12]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1809,7 +1987,7 @@ func (x *Function) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Function.ProtoReflect.Descriptor instead.
 func (*Function) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{12}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Function) GetApp() string {
@@ -1895,7 +2073,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[13]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1907,7 +2085,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[13]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1920,7 +2098,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{13}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Limits) GetFunctions() uint32 {
@@ -2059,7 +2237,7 @@ type BudgetStatus struct {
 
 func (x *BudgetStatus) Reset() {
 	*x = BudgetStatus{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[14]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2071,7 +2249,7 @@ func (x *BudgetStatus) String() string {
 func (*BudgetStatus) ProtoMessage() {}
 
 func (x *BudgetStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[14]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2084,7 +2262,7 @@ func (x *BudgetStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BudgetStatus.ProtoReflect.Descriptor instead.
 func (*BudgetStatus) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{14}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *BudgetStatus) GetUntilUnixMs() int64 {
@@ -2136,7 +2314,7 @@ type App struct {
 
 func (x *App) Reset() {
 	*x = App{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[15]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2148,7 +2326,7 @@ func (x *App) String() string {
 func (*App) ProtoMessage() {}
 
 func (x *App) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[15]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2161,7 +2339,7 @@ func (x *App) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use App.ProtoReflect.Descriptor instead.
 func (*App) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{15}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *App) GetName() string {
@@ -2211,7 +2389,7 @@ type VersionRef struct {
 
 func (x *VersionRef) Reset() {
 	*x = VersionRef{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[16]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2223,7 +2401,7 @@ func (x *VersionRef) String() string {
 func (*VersionRef) ProtoMessage() {}
 
 func (x *VersionRef) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[16]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2236,7 +2414,7 @@ func (x *VersionRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionRef.ProtoReflect.Descriptor instead.
 func (*VersionRef) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{16}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *VersionRef) GetApp() string {
@@ -2277,7 +2455,7 @@ type NodeShare struct {
 
 func (x *NodeShare) Reset() {
 	*x = NodeShare{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[17]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2289,7 +2467,7 @@ func (x *NodeShare) String() string {
 func (*NodeShare) ProtoMessage() {}
 
 func (x *NodeShare) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[17]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2302,7 +2480,7 @@ func (x *NodeShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeShare.ProtoReflect.Descriptor instead.
 func (*NodeShare) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{17}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *NodeShare) GetNode() string {
@@ -2347,7 +2525,7 @@ type Assignment struct {
 
 func (x *Assignment) Reset() {
 	*x = Assignment{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[18]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2359,7 +2537,7 @@ func (x *Assignment) String() string {
 func (*Assignment) ProtoMessage() {}
 
 func (x *Assignment) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[18]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2372,7 +2550,7 @@ func (x *Assignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
 func (*Assignment) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{18}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Assignment) GetVersion() *VersionRef {
@@ -2426,7 +2604,7 @@ type Estimate struct {
 
 func (x *Estimate) Reset() {
 	*x = Estimate{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[19]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2438,7 +2616,7 @@ func (x *Estimate) String() string {
 func (*Estimate) ProtoMessage() {}
 
 func (x *Estimate) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[19]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2451,7 +2629,7 @@ func (x *Estimate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Estimate.ProtoReflect.Descriptor instead.
 func (*Estimate) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{19}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Estimate) GetApp() string {
@@ -2551,7 +2729,7 @@ type WarmShare struct {
 
 func (x *WarmShare) Reset() {
 	*x = WarmShare{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[20]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2563,7 +2741,7 @@ func (x *WarmShare) String() string {
 func (*WarmShare) ProtoMessage() {}
 
 func (x *WarmShare) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[20]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2576,7 +2754,7 @@ func (x *WarmShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WarmShare.ProtoReflect.Descriptor instead.
 func (*WarmShare) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{20}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *WarmShare) GetNode() string {
@@ -2634,7 +2812,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[21]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2646,7 +2824,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[21]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2659,7 +2837,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{21}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Token) GetId() string {
@@ -2783,7 +2961,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[22]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2795,7 +2973,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[22]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2808,7 +2986,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{22}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Usage) GetApp() string {
@@ -2918,7 +3096,7 @@ type Reservation struct {
 
 func (x *Reservation) Reset() {
 	*x = Reservation{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[23]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2930,7 +3108,7 @@ func (x *Reservation) String() string {
 func (*Reservation) ProtoMessage() {}
 
 func (x *Reservation) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[23]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2943,7 +3121,7 @@ func (x *Reservation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reservation.ProtoReflect.Descriptor instead.
 func (*Reservation) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{23}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Reservation) GetApp() string {
@@ -2990,7 +3168,7 @@ type ReservedShare struct {
 
 func (x *ReservedShare) Reset() {
 	*x = ReservedShare{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[24]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3002,7 +3180,7 @@ func (x *ReservedShare) String() string {
 func (*ReservedShare) ProtoMessage() {}
 
 func (x *ReservedShare) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[24]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3015,7 +3193,7 @@ func (x *ReservedShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReservedShare.ProtoReflect.Descriptor instead.
 func (*ReservedShare) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{24}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ReservedShare) GetNode() string {
@@ -3061,7 +3239,7 @@ type BlobStore struct {
 
 func (x *BlobStore) Reset() {
 	*x = BlobStore{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[25]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3073,7 +3251,7 @@ func (x *BlobStore) String() string {
 func (*BlobStore) ProtoMessage() {}
 
 func (x *BlobStore) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[25]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3086,7 +3264,7 @@ func (x *BlobStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobStore.ProtoReflect.Descriptor instead.
 func (*BlobStore) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{25}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *BlobStore) GetUrl() string {
@@ -3125,7 +3303,7 @@ type SharedLayer struct {
 
 func (x *SharedLayer) Reset() {
 	*x = SharedLayer{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[26]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3137,7 +3315,7 @@ func (x *SharedLayer) String() string {
 func (*SharedLayer) ProtoMessage() {}
 
 func (x *SharedLayer) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[26]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3150,7 +3328,7 @@ func (x *SharedLayer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedLayer.ProtoReflect.Descriptor instead.
 func (*SharedLayer) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{26}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SharedLayer) GetDigest() string {
@@ -3189,7 +3367,7 @@ type Secret struct {
 
 func (x *Secret) Reset() {
 	*x = Secret{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[27]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3201,7 +3379,7 @@ func (x *Secret) String() string {
 func (*Secret) ProtoMessage() {}
 
 func (x *Secret) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[27]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3214,7 +3392,7 @@ func (x *Secret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secret.ProtoReflect.Descriptor instead.
 func (*Secret) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{27}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Secret) GetApp() string {
@@ -3269,7 +3447,7 @@ type SealingKey struct {
 
 func (x *SealingKey) Reset() {
 	*x = SealingKey{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[28]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3281,7 +3459,7 @@ func (x *SealingKey) String() string {
 func (*SealingKey) ProtoMessage() {}
 
 func (x *SealingKey) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[28]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3294,7 +3472,7 @@ func (x *SealingKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealingKey.ProtoReflect.Descriptor instead.
 func (*SealingKey) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{28}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SealingKey) GetCurrent() []byte {
@@ -3339,7 +3517,7 @@ type Authority struct {
 
 func (x *Authority) Reset() {
 	*x = Authority{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[29]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3351,7 +3529,7 @@ func (x *Authority) String() string {
 func (*Authority) ProtoMessage() {}
 
 func (x *Authority) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[29]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3364,7 +3542,7 @@ func (x *Authority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authority.ProtoReflect.Descriptor instead.
 func (*Authority) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{29}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Authority) GetChain() [][]byte {
@@ -3395,7 +3573,7 @@ type GossipKey struct {
 
 func (x *GossipKey) Reset() {
 	*x = GossipKey{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[30]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3407,7 +3585,7 @@ func (x *GossipKey) String() string {
 func (*GossipKey) ProtoMessage() {}
 
 func (x *GossipKey) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[30]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3420,7 +3598,7 @@ func (x *GossipKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipKey.ProtoReflect.Descriptor instead.
 func (*GossipKey) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{30}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *GossipKey) GetFingerprint() []byte {
@@ -3501,7 +3679,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x04Blob\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12#\n" +
-	"\runpacked_size\x18\x03 \x01(\x04R\funpackedSize\"\x97\x13\n" +
+	"\runpacked_size\x18\x03 \x01(\x04R\funpackedSize\"\xd5\x14\n" +
 	"\rVersionConfig\x12\x18\n" +
 	"\aruntime\x18\x01 \x01(\tR\aruntime\x12\x12\n" +
 	"\x04base\x18\x16 \x01(\tR\x04base\x12\x18\n" +
@@ -3562,7 +3740,10 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\aby_hand\x18\xaf\x02 \x03(\tR\x06byHand\x120\n" +
 	"\x13temporary_databases\x18\xd8\x04 \x03(\tR\x12temporaryDatabases\x12\x1b\n" +
 	"\bscreened\x18\xd9\x04 \x01(\bR\bscreened\x12\x19\n" +
-	"\apublish\x18\xda\x04 \x03(\tR\apublish\x12&\n" +
+	"\apublish\x18\xda\x04 \x03(\tR\apublish\x12>\n" +
+	"\x0edeclared_tasks\x18\xbc\x05 \x03(\v2\x16.covey.cluster.v1.TaskR\rdeclaredTasks\x12<\n" +
+	"\rtask_defaults\x18\xbd\x05 \x01(\v2\x16.covey.cluster.v1.TaskR\ftaskDefaults\x12>\n" +
+	"\x0etask_overrides\x18\xbe\x05 \x03(\v2\x16.covey.cluster.v1.TaskR\rtaskOverrides\x12&\n" +
 	"\x0esingle_version\x18\x88\x04 \x01(\bR\rsingleVersion\x12\"\n" +
 	"\fstate_bucket\x18\x89\x04 \x01(\tR\vstateBucket\x12\x13\n" +
 	"\x04data\x18\x8a\x04 \x03(\tR\x04data\x12&\n" +
@@ -3581,7 +3762,27 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +
 	"\v_max_queuedJ\x04\b\n" +
-	"\x10\vJ\x04\b=\x10>\"#\n" +
+	"\x10\vJ\x04\b=\x10>\"\xba\x03\n" +
+	"\x04Task\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
+	"\n" +
+	"timeout_ms\x18\x02 \x01(\x04R\ttimeoutMs\x12\x1a\n" +
+	"\battempts\x18\x03 \x01(\rR\battempts\x12$\n" +
+	"\x0emin_backoff_ms\x18\x04 \x01(\x04R\fminBackoffMs\x12$\n" +
+	"\x0emax_backoff_ms\x18\x05 \x01(\x04R\fmaxBackoffMs\x12\x1c\n" +
+	"\n" +
+	"max_age_ms\x18\x06 \x01(\x04R\bmaxAgeMs\x12\x12\n" +
+	"\x04rate\x18\a \x01(\x01R\x04rate\x12'\n" +
+	"\x0fmax_concurrency\x18\b \x01(\rR\x0emaxConcurrency\x12\x1d\n" +
+	"\n" +
+	"group_rate\x18\t \x01(\x01R\tgroupRate\x122\n" +
+	"\x15group_max_concurrency\x18\n" +
+	" \x01(\rR\x13groupMaxConcurrency\x12\x1a\n" +
+	"\bpriority\x18\v \x01(\tR\bpriority\x12\x15\n" +
+	"\x03job\x18\f \x01(\bH\x00R\x03job\x88\x01\x01\x12\x1a\n" +
+	"\bschedule\x18\r \x01(\tR\bschedule\x12\x12\n" +
+	"\x04zone\x18\x0e \x01(\tR\x04zoneB\x06\n" +
+	"\x04_job\"#\n" +
 	"\vPermissions\x12\x14\n" +
 	"\x05rules\x18\x01 \x03(\tR\x05rules\"?\n" +
 	"\x05Grant\x12\x10\n" +
@@ -3802,7 +4003,7 @@ func file_cluster_clusterpb_model_proto_rawDescGZIP() []byte {
 }
 
 var file_cluster_clusterpb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_cluster_clusterpb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_cluster_clusterpb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_cluster_clusterpb_model_proto_goTypes = []any{
 	(Role)(0),              // 0: covey.cluster.v1.Role
 	(NetworkMode)(0),       // 1: covey.cluster.v1.NetworkMode
@@ -3814,69 +4015,73 @@ var file_cluster_clusterpb_model_proto_goTypes = []any{
 	(*Image)(nil),          // 7: covey.cluster.v1.Image
 	(*Blob)(nil),           // 8: covey.cluster.v1.Blob
 	(*VersionConfig)(nil),  // 9: covey.cluster.v1.VersionConfig
-	(*Permissions)(nil),    // 10: covey.cluster.v1.Permissions
-	(*Grant)(nil),          // 11: covey.cluster.v1.Grant
-	(*Provision)(nil),      // 12: covey.cluster.v1.Provision
-	(*Rate)(nil),           // 13: covey.cluster.v1.Rate
-	(*Version)(nil),        // 14: covey.cluster.v1.Version
-	(*Alias)(nil),          // 15: covey.cluster.v1.Alias
-	(*Function)(nil),       // 16: covey.cluster.v1.Function
-	(*Limits)(nil),         // 17: covey.cluster.v1.Limits
-	(*BudgetStatus)(nil),   // 18: covey.cluster.v1.BudgetStatus
-	(*App)(nil),            // 19: covey.cluster.v1.App
-	(*VersionRef)(nil),     // 20: covey.cluster.v1.VersionRef
-	(*NodeShare)(nil),      // 21: covey.cluster.v1.NodeShare
-	(*Assignment)(nil),     // 22: covey.cluster.v1.Assignment
-	(*Estimate)(nil),       // 23: covey.cluster.v1.Estimate
-	(*WarmShare)(nil),      // 24: covey.cluster.v1.WarmShare
-	(*Token)(nil),          // 25: covey.cluster.v1.Token
-	(*Usage)(nil),          // 26: covey.cluster.v1.Usage
-	(*Reservation)(nil),    // 27: covey.cluster.v1.Reservation
-	(*ReservedShare)(nil),  // 28: covey.cluster.v1.ReservedShare
-	(*BlobStore)(nil),      // 29: covey.cluster.v1.BlobStore
-	(*SharedLayer)(nil),    // 30: covey.cluster.v1.SharedLayer
-	(*Secret)(nil),         // 31: covey.cluster.v1.Secret
-	(*SealingKey)(nil),     // 32: covey.cluster.v1.SealingKey
-	(*Authority)(nil),      // 33: covey.cluster.v1.Authority
-	(*GossipKey)(nil),      // 34: covey.cluster.v1.GossipKey
-	nil,                    // 35: covey.cluster.v1.Member.VersionsEntry
-	nil,                    // 36: covey.cluster.v1.Member.LabelsEntry
-	nil,                    // 37: covey.cluster.v1.VersionConfig.LabelsEntry
-	nil,                    // 38: covey.cluster.v1.VersionConfig.NodeSelectorEntry
-	(*AdvisoryPolicy)(nil), // 39: covey.cluster.v1.AdvisoryPolicy
+	(*Task)(nil),           // 10: covey.cluster.v1.Task
+	(*Permissions)(nil),    // 11: covey.cluster.v1.Permissions
+	(*Grant)(nil),          // 12: covey.cluster.v1.Grant
+	(*Provision)(nil),      // 13: covey.cluster.v1.Provision
+	(*Rate)(nil),           // 14: covey.cluster.v1.Rate
+	(*Version)(nil),        // 15: covey.cluster.v1.Version
+	(*Alias)(nil),          // 16: covey.cluster.v1.Alias
+	(*Function)(nil),       // 17: covey.cluster.v1.Function
+	(*Limits)(nil),         // 18: covey.cluster.v1.Limits
+	(*BudgetStatus)(nil),   // 19: covey.cluster.v1.BudgetStatus
+	(*App)(nil),            // 20: covey.cluster.v1.App
+	(*VersionRef)(nil),     // 21: covey.cluster.v1.VersionRef
+	(*NodeShare)(nil),      // 22: covey.cluster.v1.NodeShare
+	(*Assignment)(nil),     // 23: covey.cluster.v1.Assignment
+	(*Estimate)(nil),       // 24: covey.cluster.v1.Estimate
+	(*WarmShare)(nil),      // 25: covey.cluster.v1.WarmShare
+	(*Token)(nil),          // 26: covey.cluster.v1.Token
+	(*Usage)(nil),          // 27: covey.cluster.v1.Usage
+	(*Reservation)(nil),    // 28: covey.cluster.v1.Reservation
+	(*ReservedShare)(nil),  // 29: covey.cluster.v1.ReservedShare
+	(*BlobStore)(nil),      // 30: covey.cluster.v1.BlobStore
+	(*SharedLayer)(nil),    // 31: covey.cluster.v1.SharedLayer
+	(*Secret)(nil),         // 32: covey.cluster.v1.Secret
+	(*SealingKey)(nil),     // 33: covey.cluster.v1.SealingKey
+	(*Authority)(nil),      // 34: covey.cluster.v1.Authority
+	(*GossipKey)(nil),      // 35: covey.cluster.v1.GossipKey
+	nil,                    // 36: covey.cluster.v1.Member.VersionsEntry
+	nil,                    // 37: covey.cluster.v1.Member.LabelsEntry
+	nil,                    // 38: covey.cluster.v1.VersionConfig.LabelsEntry
+	nil,                    // 39: covey.cluster.v1.VersionConfig.NodeSelectorEntry
+	(*AdvisoryPolicy)(nil), // 40: covey.cluster.v1.AdvisoryPolicy
 }
 var file_cluster_clusterpb_model_proto_depIdxs = []int32{
-	35, // 0: covey.cluster.v1.Member.versions:type_name -> covey.cluster.v1.Member.VersionsEntry
+	36, // 0: covey.cluster.v1.Member.versions:type_name -> covey.cluster.v1.Member.VersionsEntry
 	0,  // 1: covey.cluster.v1.Member.role:type_name -> covey.cluster.v1.Role
-	36, // 2: covey.cluster.v1.Member.labels:type_name -> covey.cluster.v1.Member.LabelsEntry
+	37, // 2: covey.cluster.v1.Member.labels:type_name -> covey.cluster.v1.Member.LabelsEntry
 	1,  // 3: covey.cluster.v1.Member.network:type_name -> covey.cluster.v1.NetworkMode
 	7,  // 4: covey.cluster.v1.Artifact.image:type_name -> covey.cluster.v1.Image
 	8,  // 5: covey.cluster.v1.Artifact.parts:type_name -> covey.cluster.v1.Blob
 	8,  // 6: covey.cluster.v1.Image.layers:type_name -> covey.cluster.v1.Blob
-	37, // 7: covey.cluster.v1.VersionConfig.labels:type_name -> covey.cluster.v1.VersionConfig.LabelsEntry
+	38, // 7: covey.cluster.v1.VersionConfig.labels:type_name -> covey.cluster.v1.VersionConfig.LabelsEntry
 	6,  // 8: covey.cluster.v1.VersionConfig.artifacts:type_name -> covey.cluster.v1.Artifact
-	12, // 9: covey.cluster.v1.VersionConfig.provisioned:type_name -> covey.cluster.v1.Provision
-	13, // 10: covey.cluster.v1.VersionConfig.rate:type_name -> covey.cluster.v1.Rate
-	38, // 11: covey.cluster.v1.VersionConfig.node_selector:type_name -> covey.cluster.v1.VersionConfig.NodeSelectorEntry
-	10, // 12: covey.cluster.v1.VersionConfig.permissions:type_name -> covey.cluster.v1.Permissions
-	9,  // 13: covey.cluster.v1.Version.config:type_name -> covey.cluster.v1.VersionConfig
-	14, // 14: covey.cluster.v1.Function.versions:type_name -> covey.cluster.v1.Version
-	15, // 15: covey.cluster.v1.Function.aliases:type_name -> covey.cluster.v1.Alias
-	39, // 16: covey.cluster.v1.Limits.advisories:type_name -> covey.cluster.v1.AdvisoryPolicy
-	5,  // 17: covey.cluster.v1.Limits.network:type_name -> covey.cluster.v1.NetworkRules
-	17, // 18: covey.cluster.v1.App.limits:type_name -> covey.cluster.v1.Limits
-	18, // 19: covey.cluster.v1.App.budget_status:type_name -> covey.cluster.v1.BudgetStatus
-	20, // 20: covey.cluster.v1.Assignment.version:type_name -> covey.cluster.v1.VersionRef
-	21, // 21: covey.cluster.v1.Assignment.shares:type_name -> covey.cluster.v1.NodeShare
-	24, // 22: covey.cluster.v1.Estimate.shares:type_name -> covey.cluster.v1.WarmShare
-	2,  // 23: covey.cluster.v1.Token.kind:type_name -> covey.cluster.v1.TokenKind
-	3,  // 24: covey.cluster.v1.Token.scopes:type_name -> covey.cluster.v1.Scope
-	28, // 25: covey.cluster.v1.Reservation.shares:type_name -> covey.cluster.v1.ReservedShare
-	26, // [26:26] is the sub-list for method output_type
-	26, // [26:26] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	13, // 9: covey.cluster.v1.VersionConfig.provisioned:type_name -> covey.cluster.v1.Provision
+	14, // 10: covey.cluster.v1.VersionConfig.rate:type_name -> covey.cluster.v1.Rate
+	39, // 11: covey.cluster.v1.VersionConfig.node_selector:type_name -> covey.cluster.v1.VersionConfig.NodeSelectorEntry
+	11, // 12: covey.cluster.v1.VersionConfig.permissions:type_name -> covey.cluster.v1.Permissions
+	10, // 13: covey.cluster.v1.VersionConfig.declared_tasks:type_name -> covey.cluster.v1.Task
+	10, // 14: covey.cluster.v1.VersionConfig.task_defaults:type_name -> covey.cluster.v1.Task
+	10, // 15: covey.cluster.v1.VersionConfig.task_overrides:type_name -> covey.cluster.v1.Task
+	9,  // 16: covey.cluster.v1.Version.config:type_name -> covey.cluster.v1.VersionConfig
+	15, // 17: covey.cluster.v1.Function.versions:type_name -> covey.cluster.v1.Version
+	16, // 18: covey.cluster.v1.Function.aliases:type_name -> covey.cluster.v1.Alias
+	40, // 19: covey.cluster.v1.Limits.advisories:type_name -> covey.cluster.v1.AdvisoryPolicy
+	5,  // 20: covey.cluster.v1.Limits.network:type_name -> covey.cluster.v1.NetworkRules
+	18, // 21: covey.cluster.v1.App.limits:type_name -> covey.cluster.v1.Limits
+	19, // 22: covey.cluster.v1.App.budget_status:type_name -> covey.cluster.v1.BudgetStatus
+	21, // 23: covey.cluster.v1.Assignment.version:type_name -> covey.cluster.v1.VersionRef
+	22, // 24: covey.cluster.v1.Assignment.shares:type_name -> covey.cluster.v1.NodeShare
+	25, // 25: covey.cluster.v1.Estimate.shares:type_name -> covey.cluster.v1.WarmShare
+	2,  // 26: covey.cluster.v1.Token.kind:type_name -> covey.cluster.v1.TokenKind
+	3,  // 27: covey.cluster.v1.Token.scopes:type_name -> covey.cluster.v1.Scope
+	29, // 28: covey.cluster.v1.Reservation.shares:type_name -> covey.cluster.v1.ReservedShare
+	29, // [29:29] is the sub-list for method output_type
+	29, // [29:29] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_model_proto_init() }
@@ -3886,13 +4091,14 @@ func file_cluster_clusterpb_model_proto_init() {
 	}
 	file_cluster_clusterpb_advisories_proto_init()
 	file_cluster_clusterpb_model_proto_msgTypes[5].OneofWrappers = []any{}
+	file_cluster_clusterpb_model_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_model_proto_rawDesc), len(file_cluster_clusterpb_model_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   35,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

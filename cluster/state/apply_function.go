@@ -134,9 +134,9 @@ func (tx txn) checkDeploy(op *clusterpb.Deploy, cfg *clusterpb.VersionConfig, f 
 	case limits.GetStorageBytes() > 0 && cfg.GetScratchBytes() > limits.GetStorageBytes():
 		return refuse(limit, "scratch is %g MiB and app %s may store %g MiB; raise it with `covey app limits %[2]s --max-storage SIZE`",
 			float64(cfg.GetScratchBytes())/(1<<20), f.App, float64(limits.GetStorageBytes())/(1<<20))
-	case limits.GetTimeoutMs() > 0 && cfg.GetTimeoutMs() > limits.GetTimeoutMs():
+	case limits.GetTimeoutMs() > 0 && longestTimeout(cfg) > limits.GetTimeoutMs():
 		return refuse(limit, "--timeout is %gs and app %s allows %gs; raise it with `covey app limits %[2]s --max-timeout DURATION`",
-			float64(cfg.GetTimeoutMs())/1000, f.App, float64(limits.GetTimeoutMs())/1000)
+			float64(longestTimeout(cfg))/1000, f.App, float64(limits.GetTimeoutMs())/1000)
 	case cfg.GetBase() != "" && tx.Runtime(cfg.GetBase()) == nil:
 		return invalid("the cluster has no runtime %s; an admin can add it with `covey runtime install %[1]s`", cfg.GetBase())
 	case tx.Unmatched(cfg): // it waits for machines
@@ -211,7 +211,10 @@ func (tx txn) deleteFunction(op *clusterpb.DeleteFunction) *clusterpb.Refusal {
 	if last := VersionNumber(op.GetLastVersion()); last != 0 && f.LastVersion > last {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_CONFLICT, "function %s was deployed again in the meantime, so it stays; to delete it too, repeat the command", key)
 	}
-	bound := slices.Collect(tx.FunctionTriggers(key))
+	bound := tx.taskTriggers(f)
+	if owner := tx.Owner(key.App, key.Name); owner == nil || owner == f { // or else a task has taken its name
+		bound = slices.AppendSeq(bound, tx.FunctionTriggers(key))
+	}
 	if !op.GetWithTriggers() {
 		if users := tx.triggersUsing(bound, key.App, boundFunction, string(key.Name)); len(users) > 0 {
 			return inUse("function "+key.String(), users, passTriggers)
@@ -230,6 +233,9 @@ func (tx txn) dropFunction(f *Function) {
 	tx.dropReservation(key)
 	tx.estimates = tx.estimates.Delete(functionKey(key))
 	tx.functions = tx.functions.Delete(functionKey(key))
+	if f.hasTasks() {
+		tx.indexTasks(f.App)
+	}
 	tx.charge(f.App, -f.weight(), false)
 	tx.rememberDeleted(f)
 	if !f.Dormant() {
@@ -260,8 +266,12 @@ func (tx txn) deleteVersion(key VersionKey) *clusterpb.Refusal {
 
 // setFunction stores f, which must not be shared with an earlier view.
 func (tx txn) setFunction(f *Function) {
-	tx.charge(f.App, f.weight()-tx.StoredFunction(f.Key()).weight(), false)
+	old := tx.StoredFunction(f.Key())
+	tx.charge(f.App, f.weight()-old.weight(), false)
 	tx.functions = tx.functions.Insert(functionKey(f.Key()), f)
+	if old.hasTasks() || f.hasTasks() {
+		tx.indexTasks(f.App)
+	}
 }
 
 func functionKey(k FunctionKey) []byte { return appendFunctionKey(nil, k.App, k.Name) }

@@ -65,7 +65,7 @@ func (tx txn) admitTrigger(old, t *clusterpb.Trigger) *clusterpb.Refusal {
 	if refusal := tx.checkBacklog(old, t); refusal != nil {
 		return refusal
 	}
-	if refusal := tx.checkBinding(t); refusal != nil {
+	if refusal := tx.checkBinding(old, t); refusal != nil {
 		return refusal
 	}
 	if refusal := tx.checkDomains(t); refusal != nil {
@@ -90,9 +90,11 @@ func (tx txn) checkBacklog(old, t *clusterpb.Trigger) *clusterpb.Refusal {
 
 // checkBinding checks that a trigger's function, source and target exist, and that an exclusive
 // source has no other trigger.
-func (tx txn) checkBinding(t *clusterpb.Trigger) *clusterpb.Refusal {
+func (tx txn) checkBinding(old, t *clusterpb.Trigger) *clusterpb.Refusal {
 	app := AppName(t.GetApp())
-	if fn := (FunctionKey{App: app, Name: FunctionName(t.GetFunction())}); fn.Name != "" && tx.Function(fn.App, fn.Name) == nil {
+	fn := FunctionKey{App: app, Name: FunctionName(t.GetFunction())}
+	rests := t.GetPaused() && old.GetFunction() == t.GetFunction() // a rollback may have removed its task
+	if fn.Name != "" && !rests && tx.Owner(fn.App, fn.Name) == nil {
 		return noFunction(fn)
 	}
 	for _, s := range []*clusterpb.SourceRef{t.GetSource(), t.GetTarget()} {

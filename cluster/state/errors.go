@@ -16,6 +16,10 @@ var (
 	ErrNoVersion = errdefs.New(errdefs.ErrNotFound, "no such version")
 	// ErrNoAlias is returned by Resolve for an unknown alias.
 	ErrNoAlias = errdefs.New(errdefs.ErrNotFound, "no such alias")
+	// ErrNoTask is returned by Resolve for a version that lacks a task which its function has.
+	ErrNoTask = errdefs.New(errdefs.ErrNotFound, "that version does not have the task")
+	// ErrHasTasks is wrapped by the error of [Version.CheckCallable].
+	ErrHasTasks = errdefs.New(errdefs.ErrNotFound, "the function has tasks, so name one of those")
 	// ErrSidelined is returned by Resolve for a version that is [View.Sidelined].
 	ErrSidelined = errdefs.New(errdefs.ErrNotFound, "that version is not live, and a function with state runs only its live version; "+
 		"name the function without an alias or a number, or return to the version with `covey rollback --to`")

@@ -39,11 +39,9 @@ type Version struct {
 	// Nonce tells the version from others that had its key: those of deploys that were never
 	// committed, and those of a deleted function.
 	Nonce uint64
-}
-
-// Timeout returns the invocation timeout.
-func (v *Version) Timeout() time.Duration {
-	return time.Duration(v.Config.GetTimeoutMs()) * time.Millisecond
+	// Tasks has a copy of the version for each of its tasks, sorted by name. Such a copy has its Task instead.
+	Tasks []*Version
+	Task  *clusterpb.Task
 }
 
 // Alias points to a version or to a weighted pair of versions. It is shared and must
@@ -144,7 +142,9 @@ func functionFromPB(p *clusterpb.Function) *Function {
 // newVersion converts p, sharing its configuration.
 func newVersion(fn FunctionKey, p *clusterpb.Version) *Version {
 	key := VersionKey{App: fn.App, Function: fn.Name, Number: VersionNumber(p.GetNumber())}
-	return &Version{Key: key, Hash: key.Hash(), Config: p.GetConfig(), Created: fromMillis(p.GetCreatedUnixMs()), Nonce: p.GetNonce()}
+	v := &Version{Key: key, Hash: key.Hash(), Config: p.GetConfig(), Created: fromMillis(p.GetCreatedUnixMs()), Nonce: p.GetNonce()}
+	v.addTasks()
+	return v
 }
 
 func (f *Function) toPB() *clusterpb.Function {
@@ -238,20 +238,33 @@ func (a *App) toPB() *clusterpb.App {
 	}
 }
 
-// Resolve returns the version to invoke. The qualifier is Latest, a version number, an
+// Resolve returns the version to invoke for the name of a function or a task. The qualifier is Latest, a version number, an
 // alias, or empty for Live. pick, in [0, 1), deterministically chooses within a
 // weighted pair. Resolve does not allocate, even when it returns ErrNoFunction,
-// ErrNoVersion, ErrNoAlias or ErrSidelined.
+// ErrNoVersion, ErrNoAlias, ErrNoTask or ErrSidelined.
 func (v *View) Resolve(app AppName, name FunctionName, qualifier string, pick float64) (*Version, error) {
-	f := v.Function(app, name)
+	f := v.Owner(app, name)
 	if f == nil {
 		return nil, ErrNoFunction
 	}
 	ver, err := f.resolve(qualifier, pick)
-	if err == nil && v.Sidelined(ver) {
+	if err != nil {
+		return nil, err
+	} else if v.Sidelined(ver) {
 		return nil, ErrSidelined
+	} else if entry := ver.Entry(name); entry != nil {
+		return entry, nil
 	}
-	return ver, err
+	for _, pick := range [...]float64{-1, 1} { // only one version of a pair may have the task
+		other, _ := f.resolve(qualifier, pick)
+		if entry := other.Entry(name); entry != nil {
+			return entry, nil
+		}
+	}
+	if name != f.Name {
+		return nil, ErrNoTask
+	}
+	return ver, nil // see CheckCallable
 }
 
 func (f *Function) resolve(qualifier string, pick float64) (*Version, error) {

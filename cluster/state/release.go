@@ -73,7 +73,7 @@ func (v *View) Fingerprint(app AppName, function FunctionName) uint64 {
 		}
 	}
 	for _, t := range v.Triggers(app) {
-		if function == "" || t.GetFunction() == string(function) {
+		if owner := v.Owner(app, FunctionName(t.GetFunction())); function == "" || owner != nil && owner.Name == function {
 			fmt.Fprintln(h, t.GetName(), t.GetRevision())
 		}
 	}
@@ -208,11 +208,12 @@ func (tx txn) setLive(app AppName, to *clusterpb.LiveVersion, rollback bool) *cl
 	f := old.clone()
 	f.Updated = tx.Time()
 	if key.Number == 0 {
+		f.Aliases = nil
+		tx.setFunction(f)
 		bound := slices.Collect(tx.FunctionTriggers(f.Key()))
-		if len(bound) > 0 {
+		if len(bound) > 0 && tx.Owner(app, f.Name) == nil { // a task may have taken its name
 			return inUse("function "+f.Key().String(), tx.triggersUsing(bound, f.App, boundFunction, string(f.Name)), "change or delete them first")
 		}
-		f.Aliases = nil
 		tx.dropReservation(f.Key())
 	} else {
 		live := &Alias{Name: Live, Version: key.Number, Other: VersionNumber(to.GetOther()), OtherWeight: to.GetOtherWeight()}

@@ -360,7 +360,9 @@ func (tx txn) reservationOf(f *Function) *Reservation {
 		r = *old
 	}
 	for _, v := range f.Versions {
-		r.Longest = max(r.Longest, v.Timeout())
+		for _, entry := range v.Entries() {
+			r.Longest = max(r.Longest, entry.Timeout())
+		}
 	}
 	return &r
 }

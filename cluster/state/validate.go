@@ -141,6 +141,7 @@ func validate(cfg *clusterpb.VersionConfig) error {
 	p.job(cfg)
 	p.preload(cfg)
 	p.durable(cfg)
+	p.tasks(cfg)
 	p.text("health with healthHost", cfg.GetHealth()+cfg.GetHealthHost())
 	p.check(runtimeinfo.Of(cfg.GetRuntime()).WebServer || cfg.GetHealth()+cfg.GetAffinityHeader() == "" && !cfg.GetAffinityCookie(),
 		"health, and affinity by cookie or header, need the runtime http")

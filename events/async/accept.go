@@ -2,6 +2,7 @@ package async
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -90,6 +91,10 @@ func (b *batch) add(ctx context.Context, call *dispatch.Submission) error {
 	if b.durable && call.Execution == "" && deduplicated {
 		call.Execution = dispatch.ExecutionName(call.Dedup, nil)
 	}
+	if b.rule != nil {
+		call.Priority = cmp.Or(call.Priority, b.rule.Priority)
+	}
+	call.Priority = events.PriorityName(events.ParsePriority(call.Priority))
 	m := call.Message(b.now)
 	if b.rule != nil && b.rule.Check != nil && m.GetInput() == nil { // the dispatcher checks an object's data
 		invalid, err := b.rule.Check(ctx, m)
@@ -213,14 +218,21 @@ func (b *batch) startExecutions(ctx context.Context) error {
 // checkFunction returns plugins.ErrNotFound unless a function has a version for the qualifier. The function
 // may just have been deployed through another node, so it checks a fresh view before failing.
 func (c *Calls) checkFunction(ctx context.Context, f state.FunctionKey, qualifier string) error {
-	_, err := c.cfg.View().Resolve(f.App, f.Name, qualifier, 0)
+	check := func(view *state.View) error {
+		v, err := view.Resolve(f.App, f.Name, qualifier, 0)
+		if err != nil {
+			return err
+		}
+		return v.CheckCallable()
+	}
+	err := check(c.cfg.View())
 	if err == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, freshTimeout)
 	defer cancel()
 	if fresh, ferr := c.cfg.Fresh(ctx); ferr == nil {
-		if _, err = fresh.Resolve(f.App, f.Name, qualifier, 0); err == nil {
+		if err = check(fresh); err == nil {
 			return nil
 		}
 	}

@@ -22,6 +22,9 @@ func (c *Calls) Resolve(ctx context.Context, f state.FunctionKey, qualifier stri
 	}
 	const median = 0.5
 	v, err := view.Resolve(f.App, f.Name, qualifier, median)
+	if err == nil {
+		err = v.CheckCallable()
+	}
 	if err != nil {
 		return nil, dispatch.Unresolved(f, err)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -55,10 +56,8 @@ func (c *Calls) checkSelector(ctx context.Context, app string, s *Selector, verb
 		return err
 	}
 	name, qualifier, _ := strings.Cut(s.Function, ":")
-	if qualifier == "" && c.cfg.View().Function(state.AppName(app), state.FunctionName(name)) != nil {
-		return nil
-	}
-	if c.checkFunction(ctx, state.FunctionKey{App: state.AppName(app), Name: state.FunctionName(name)}, qualifier) == nil {
+	uncallable := c.checkFunction(ctx, state.FunctionKey{App: state.AppName(app), Name: state.FunctionName(name)}, qualifier)
+	if uncallable == nil {
 		return nil
 	}
 	// The calls and the results of a function outlive it.
@@ -67,6 +66,8 @@ func (c *Calls) checkSelector(ctx context.Context, app string, s *Selector, verb
 		switch {
 		case err != nil, len(page.Calls) > 0:
 			return err
+		case !page.More && errors.Is(uncallable, state.ErrHasTasks):
+			return errdefs.New(errdefs.ErrNotFound, uncallable.Error())
 		case !page.More:
 			return errdefs.New(errdefs.ErrNotFound, fmt.Sprintf("app %s has no function %.80q, and no calls or results under that name", app, s.Function))
 		}

@@ -44,7 +44,7 @@ func (c *Calls) MaxPayload(v *state.Version) int64 { return c.limitOf(v).bytes }
 
 func (c *Calls) limitOf(v *state.Version) payloadLimit {
 	const remedy = "; pass the name of an object instead, or raise the nodes' --max-body"
-	rule := c.cfg.Rules(events.Name(events.KindAsync, string(v.Key.App), string(v.Key.Function)))
+	rule := c.cfg.Rules(events.Name(events.KindAsync, string(v.Key.App), string(v.Name())))
 	var limit payloadLimit
 	switch runtime := v.Config.GetRuntime(); {
 	case v.Config.GetDurable():

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"container/heap"
 	"slices"
 	"time"
@@ -11,7 +12,7 @@ import (
 //
 //	it waits for                         it is activated by
 //	a batch to fill, a preferred node    its timer
-//	its window to grow                   its timer, or the end of one of its calls
+//	its window to grow                   its timer, or the end of one of its pool's calls
 //	its function's rate                  its timer if it is first in the bucket's line, or else the queue before it
 //	a node to ask for more               the next request, or its timer
 //	a node that may run it               a node that was absent, or its timer
@@ -131,20 +132,24 @@ func (h *timerHeap) Pop() any {
 	return q
 }
 
-// rankedQueue is an active queue, with the processing time that it has used.
+// rankedQueue is an active queue, with the processing time that its pool has used. The claim and the turn decide within a pool.
 type rankedQueue struct {
 	*queueState
 	weight float64
+	claim  claim
+	turn   uint64
 }
 
-// rankHeap is a min-heap of queues by weight.
+// rankHeap is a min-heap of queues.
 type rankHeap []rankedQueue
 
 // Len implements heap.Interface.
 func (h rankHeap) Len() int { return len(h) }
 
 // Less implements heap.Interface.
-func (h rankHeap) Less(i, j int) bool { return h[i].weight < h[j].weight }
+func (h rankHeap) Less(i, j int) bool {
+	return cmp.Or(cmp.Compare(h[i].weight, h[j].weight), h[i].claim.compare(h[j].claim), cmp.Compare(h[i].turn, h[j].turn)) < 0
+}
 
 // Swap implements heap.Interface.
 func (h rankHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }

@@ -144,7 +144,8 @@ func (l *leaseManager) endQuarantine(now time.Time) {
 // countHeld adds n to the leases of c's node.
 func (c *messageLease) countHeld(n int) {
 	addTo(c.queue.held, c.node, n)
-	addTo(c.queue.heldByVersion, holder{c.node, c.version}, n)
+	c.queue.unvacated += n
+	addTo(c.pool.held, holder{c.node, c.version}, n)
 }
 
 // addTo changes a count in a map that keeps no zeros.

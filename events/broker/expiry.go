@@ -57,6 +57,8 @@ type messageLease struct {
 	settling, unheld bool
 	// stretched means that it has been extended for a slow link since its last renewal.
 	stretched bool
+	// pool is the one that its queue had then.
+	pool *pool
 	// vacated means that the call has ended, and that the holder is storing its outcome.
 	vacated bool
 	// placement and runner are set for the first lease of a batch that this leader has placed. telling means that
@@ -74,7 +76,7 @@ type messageLease struct {
 // newLease returns a lease that has neither been added nor been given an expiry.
 func newLease(q *queueState, s *eventspb.Stored, node string) *messageLease {
 	c := &messageLease{
-		queue: q, seq: s.GetSeq(), attempt: s.GetAttempt(), lost: s.GetLost(), key: s.GetMessage().GetKey(), node: node,
+		queue: q, pool: q.pool, seq: s.GetSeq(), attempt: s.GetAttempt(), lost: s.GetLost(), key: s.GetMessage().GetKey(), node: node,
 		group: s.GetGroupId(), uncounted: s.GetUncounted(),
 	}
 	c.noteMark(s)
@@ -128,7 +130,7 @@ func (l *leaseManager) add(c *messageLease) {
 		c.queue.busyKeys[c.key]++
 	}
 	heap.Push(&l.expiries, c)
-	l.shares.Hold(c.queue.name, 1, l.now())
+	l.shares.Hold(c.pool.name, 1, l.now())
 }
 
 // drop removes a lease and unblocks the messages that were waiting on it.
@@ -154,9 +156,10 @@ func (l *leaseManager) drop(c *messageLease) {
 	if c.index >= 0 {
 		heap.Remove(&l.expiries, c.index)
 	}
-	l.shares.Hold(c.queue.name, -1, l.now())
+	l.shares.Hold(c.pool.name, -1, l.now())
 	l.unblock(c.queue, c.key)
 	l.activate(c.queue)
+	l.activateAll(c.pool.heldBack)
 }
 
 // duration returns the length of a new or renewed lease.

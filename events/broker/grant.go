@@ -36,6 +36,7 @@ type leaseRequest struct {
 	defaultHold        int32
 	byVersion          bool
 	offers             []*eventspb.Lease
+	stalls             map[string]*eventspb.Stall
 	granted            time.Time // when it was granted leases that its node renews, or zero
 	got                []*eventspb.Batch
 	bytes              int
@@ -47,7 +48,7 @@ func newLeaseRequest(node string, req *eventspb.LeaseRequest) *leaseRequest {
 	a := &leaseRequest{
 		id: req.GetId(), wait: min(time.Duration(req.GetWaitMs())*time.Millisecond, events.MaxWait),
 		node: node, queue: req.GetQueue(), remaining: max(int(req.GetMax()), 1), batches: int(req.GetBatches()),
-		hold: req.GetHold(), ahead: req.GetAhead(), offers: offers, defaultHold: req.GetDefaultHold(), byVersion: req.GetByVersion(),
+		hold: req.GetHold(), ahead: req.GetAhead(), offers: offers, stalls: req.GetStalls(), defaultHold: req.GetDefaultHold(), byVersion: req.GetByVersion(),
 		lease: time.Duration(req.GetLeaseMs()) * time.Millisecond, reply: make(chan []*eventspb.Batch, 1),
 	}
 	if a.batches <= 0 {
@@ -104,6 +105,11 @@ func (l *leaseManager) addRequest(a *leaseRequest) {
 		return
 	}
 	l.activateAll(l.agenda.forRequest)
+	if len(a.stalls) > 0 {
+		for _, p := range l.pools {
+			l.activateAll(p.heldBack)
+		}
+	}
 	if l.askers[a.node] == nil && l.now().Sub(l.seen[a.node]) > presentFor {
 		l.activateAll(l.agenda.forNode)
 	}
@@ -187,13 +193,14 @@ func (l *leaseManager) serveNamed(now time.Time) (early bool) {
 
 // serveAny grants batches of served queues, each from the queue that has used the least processing time.
 func (l *leaseManager) serveAny(now time.Time) (early bool) {
+	l.passes++
 	var ranked rankHeap
 	var unfinished []*queueState // their scans go on in the next pass
 	for l.anyOpen() {
 		for q := range l.agenda.active { // an offer may have activated further ones
 			if !q.ranked {
 				q.ranked = true
-				heap.Push(&ranked, rankedQueue{q, l.shares.Weight(q.name, now)})
+				heap.Push(&ranked, l.rank(q, now))
 			}
 		}
 		clear(l.agenda.active)
@@ -234,6 +241,7 @@ func (l *leaseManager) offer(q *queueState, now time.Time) (granted, early bool)
 		return false, false
 	}
 	if !l.anyDemand(q, now) {
+		q.awaitPlace()
 		l.agenda.forRequest[q] = true
 		l.leaveLine(q)
 		return false, false
@@ -250,10 +258,11 @@ func (l *leaseManager) offer(q *queueState, now time.Time) (granted, early bool)
 		if len(q.ready) == 0 {
 			q.since = time.Time{}
 		}
+		q.awaitPlace()
 		l.leaveLine(q)
 		return false, early
 	}
-	if p := q.ready[i].Placement; !l.admits(q, p, l.candidates(q, p, now), now) {
+	if p := q.ready[i].Placement; !l.admits(q, p, l.candidates(q, p, now), a.lends(q, uint64(p.Version.Number)), now) {
 		return false, false
 	}
 	return l.grantBatch(q, i, a, min(n, a.remaining), now), early
@@ -300,8 +309,8 @@ func (a *leaseRequest) demand(q *queueState, version uint64) demand {
 	}
 	key, held := q.name, q.held[a.node]
 	if a.byVersion {
-		key = events.HoldKey(q.name, version)
-		held = q.heldByVersion[holder{a.node, version}]
+		key = events.HoldKey(q.pool.name, version)
+		held = q.pool.held[holder{a.node, version}]
 	}
 	hold := int(a.hold[key])
 	room := hold - int(a.ahead[key])
@@ -311,8 +320,9 @@ func (a *leaseRequest) demand(q *queueState, version uint64) demand {
 	}
 	size := max(q.policy.Batch, 1)
 	switch {
-	case hold == 0, held < min(room, hold)*size:
+	case hold == 0, held < min(room, hold)*size, a.lends(q, version):
 		return atOnce
+	case q.policy.Task.SingleAttempt, q.pool.reserved:
 	case held < hold*size:
 		return ahead
 	}
@@ -336,7 +346,9 @@ func (l *leaseManager) grantBatch(q *queueState, first int, a *leaseRequest, n i
 			return false
 		}
 	}
-	b := &eventspb.Batch{Queue: q.name, Version: uint64(head.Version.Number)}
+	b := &eventspb.Batch{Queue: q.name, Version: uint64(head.Version.Number), Pool: q.policy.Task.Pool}
+	q.pool.turns++
+	q.lastTurn = q.pool.turns
 	q.lastVersion = b.GetVersion()
 	open := map[string]bool{} // keys whose next message may join the batch
 	for i := first; i < len(q.ready) && len(b.GetDeliveries()) < n && a.bytes < grantBytes; {

@@ -6,7 +6,6 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
-	"github.com/covey-dev/covey/events/window"
 )
 
 // A group that is at one of its limits takes its lines out of their rings, so it costs nothing and holds up no other.
@@ -26,7 +25,7 @@ type groupState struct {
 }
 
 func (q *queueState) hasGroupLimits() bool {
-	return q.policy.PerGroup != events.GroupLimits{} || q.adaptive && q.window.LimitsGroups()
+	return q.policy.PerGroup != events.GroupLimits{} || q.adaptive && q.pool.window.LimitsGroups()
 }
 
 // runningIn returns the number of a group's calls in progress.
@@ -77,12 +76,12 @@ func (l *leaseManager) atLimit(q *queueState, id uint64, now time.Time) bool {
 	if !q.adaptive {
 		return false
 	}
-	running := q.runningIn(id)
-	limit, recheck := q.window.GroupLimit(now, q.load(), window.Group{ID: id, Running: running})
-	if running < limit {
+	group := q.windowGroup(id)
+	limit, recheck := q.pool.window.GroupLimit(now, q.load(q.pool), group)
+	if group.Running < limit {
 		return false
 	}
-	q.groupHold = hold{reason: eventspb.Hold_REASON_WINDOW, limit: float64(max(limit, 1)), group: id}
+	q.groupHold = hold{reason: eventspb.Hold_REASON_WINDOW, limit: float64(max(limit, 1)), group: group.ID}
 	l.wakeGroupBy(l.group(q, id), now.Add(recheck))
 	return true
 }

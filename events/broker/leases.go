@@ -34,6 +34,7 @@ import (
 //	pick.go        whose turn it is
 //	grouplimit.go  each group's limits
 //	pace.go        each queue's window and each function's rate
+//	pool.go        what the queues of a function's tasks share
 //	agenda.go      which queue is looked at next
 //	place.go       which node gets a message
 //	grant.go       the nodes' requests, and their batches
@@ -67,6 +68,8 @@ type leaseManager struct {
 
 	// Owned by run.
 	queues      map[string]*queueState
+	pools       map[string]*pool
+	passes      uint64 // counts the calls of serveAny
 	agenda      agenda
 	shares      fairshare.Shares[string]
 	requests    []*leaseRequest
@@ -102,7 +105,7 @@ func newLeaseManager(l *leader) *leaseManager {
 		fleet: l.cfg.fleet, askers: map[string]*leaseRequest{}, seen: map[string]time.Time{}, buckets: map[state.FunctionKey]*tokenBucket{},
 		path: l.cfg.journal, wall: l.cfg.wall, fence: l.cfg.skip.FirstFence(l.cfg.term),
 		wake: make(chan struct{}, 1), done: make(chan struct{}),
-		queues: make(map[string]*queueState), agenda: newAgenda(), delays: delays{store: l.store},
+		queues: make(map[string]*queueState), pools: map[string]*pool{}, agenda: newAgenda(), delays: delays{store: l.store},
 	}
 }
 
@@ -198,10 +201,12 @@ func (l *leaseManager) refresh() {
 	}
 	for _, q := range l.queues {
 		q.policy = l.policy(q.name)
+		q.pool = l.poolOf(q)
 		q.placeAgain()
 		q.waitsFor = nil // it may call another function now
 		l.activate(q)
 	}
+	l.forgetPools()
 }
 
 // forgetDeleted drops idle accounts, and the state of queues that the store does not have. A
@@ -226,6 +231,8 @@ func (l *leaseManager) forgetDeleted() {
 
 func (l *leaseManager) forgetQueue(q *queueState) {
 	delete(l.queues, q.name)
+	delete(l.pools, q.name)
+	delete(q.pool.heldBack, q)
 	l.agenda.remove(q)
 	l.leaveLine(q)
 }

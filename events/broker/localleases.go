@@ -84,7 +84,7 @@ func (l *localLeases) accept(res *eventspb.LeaseResponse, sent time.Time, renewe
 	}
 	var works []*events.Work
 	for _, b := range res.GetBatches() {
-		w := &events.Work{Queue: b.GetQueue(), Version: b.GetVersion(), Wanted: b.GetWanted()}
+		w := &events.Work{Queue: b.GetQueue(), Version: b.GetVersion(), Pool: b.GetPool(), Wanted: b.GetWanted()}
 		for _, d := range b.GetDeliveries() {
 			task := &events.Task{Delivery: d}
 			one := &localLease{lease: d.GetLease(), grant: l.grants.Add(1), length: time.Duration(d.GetLeaseMs()) * time.Millisecond}

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/covey-dev/covey/events"
@@ -59,13 +60,14 @@ func (l *leaseManager) bucket(q *queueState, r events.Rate) *tokenBucket {
 	return l.buckets[r.Function]
 }
 
-// load describes the queue's calls to its window.
-func (q *queueState) load() window.Load {
-	return window.Load{Running: q.calls, CPUs: q.cpus, Timeout: q.timeout, Neighbors: q.neighbors}
+// load describes the calls of the queue's pool, or of the one that it had, to that pool's window.
+func (q *queueState) load(p *pool) window.Load {
+	return window.Load{Running: p.calls, CPUs: q.cpus, Timeout: q.timeout, Neighbors: q.neighbors}
 }
 
 // admits reports whether the window and the rate let a message's call begin. nodes are those that may run it.
-func (l *leaseManager) admits(q *queueState, p events.Placement, nodes []candidate, now time.Time) bool {
+// The window does not hold back a call that gets a lent place.
+func (l *leaseManager) admits(q *queueState, p events.Placement, nodes []candidate, lent bool, now time.Time) bool {
 	q.hold = hold{}
 	q.adaptive = p.Timeout > 0
 	if q.adaptive {
@@ -74,9 +76,10 @@ func (l *leaseManager) admits(q *queueState, p events.Placement, nodes []candida
 		for _, c := range nodes {
 			q.cpus += l.cpus(c.node)
 		}
-		if limit := q.window.Limit(now, q.load()); q.calls >= limit {
+		if limit := q.pool.window.Limit(now, q.load(q.pool)); q.pool.calls >= limit && !lent {
 			q.hold = hold{reason: eventspb.Hold_REASON_WINDOW, limit: float64(max(limit, 1)), at: now}
-			l.agenda.wakeBy(q, now.Add(q.window.Recheck(now, q.load())))
+			l.agenda.wakeBy(q, now.Add(q.pool.window.Recheck(now, q.load(q.pool))))
+			q.pool.heldBack[q] = true
 			l.leaveLine(q)
 			return false
 		}
@@ -104,7 +107,9 @@ func (l *leaseManager) cpus(node string) int {
 func (l *leaseManager) beginCall(c *messageLease, groupName string, now time.Time) {
 	q := c.queue
 	if c.placement.Timeout > 0 {
-		c.ticket = q.window.Begin(now, q.load(), window.Group{ID: c.group, Name: groupName, Running: q.runningIn(c.group)})
+		group := q.windowGroup(c.group)
+		group.Name = cmp.Or(groupName, q.policy.Task.Name)
+		c.ticket = c.pool.window.Begin(now, q.load(c.pool), group)
 		c.countCall()
 	}
 	if r := c.placement.Rate; r.PerSecond > 0 {
@@ -114,13 +119,13 @@ func (l *leaseManager) beginCall(c *messageLease, groupName string, now time.Tim
 
 func (c *messageLease) countCall() {
 	c.counted = true
-	c.queue.calls++
+	c.pool.calls++
 }
 
 // freeCall lets another call begin in the place of c's.
 func (c *messageLease) freeCall() {
 	if c.counted && !c.vacated {
-		c.queue.calls--
+		c.pool.calls--
 	}
 }
 
@@ -149,7 +154,7 @@ func (l *leaseManager) endCall(c *messageLease, s *eventspb.Settle) {
 		call.Outcome = window.Succeeded
 	}
 	if q.timeout > 0 { // or else the lease is adopted, and this leader has placed none
-		q.window.End(l.now(), q.load(), window.Group{ID: c.group, Running: q.runningIn(c.group)}, c.ticket, call)
+		c.pool.window.End(l.now(), q.load(c.pool), q.windowGroup(c.group), c.ticket, call)
 	}
 	c.freeCall()
 	c.counted = false
@@ -168,7 +173,7 @@ type hold struct {
 func (q *queueState) describeHold(now time.Time) *eventspb.Hold {
 	h := q.holdReason(now)
 	if h != nil {
-		h.HangingMs = q.window.Hanging(now, q.load()).Milliseconds()
+		h.HangingMs = q.pool.window.Hanging(now, q.load(q.pool)).Milliseconds()
 		waited := q.lastWait
 		for _, r := range q.ready {
 			waited = max(waited, r.waited(now))
@@ -189,11 +194,11 @@ func (q *queueState) holdReason(now time.Time) *eventspb.Hold {
 	case q.limitedLines > 0 && !q.mayHaveMessages():
 		h := &eventspb.Hold{Reason: q.groupHold.reason, Limit: q.groupHold.limit}
 		h.OfGroup = h.GetReason() == eventspb.Hold_REASON_WINDOW
-		return explained(h, q.window.ExplainGroup(q.groupHold.group))
+		return explained(h, q.pool.window.ExplainGroup(q.groupHold.group))
 	case q.waitsFor == nil && now.Sub(q.hold.at) > 2*slotsRetry:
 		return &eventspb.Hold{}
 	}
-	return explained(&eventspb.Hold{Reason: q.hold.reason, Limit: q.hold.limit}, q.window.Explain())
+	return explained(&eventspb.Hold{Reason: q.hold.reason, Limit: q.hold.limit}, q.pool.window.Explain())
 }
 
 var holdCauses = map[window.Cause]eventspb.Hold_Cause{

@@ -256,7 +256,7 @@ func (l *leaseManager) answerOffers(a *leaseRequest, now time.Time) {
 		}
 		idle := func(c candidate) bool { return c.node != a.node && c.demand == atOnce && !c.ejected }
 		if slices.ContainsFunc(l.candidates(held.queue, held.placement, now), idle) {
-			a.got = append(a.got, &eventspb.Batch{Queue: held.queue.name, Version: held.version, Wanted: true})
+			a.got = append(a.got, &eventspb.Batch{Queue: held.queue.name, Version: held.version, Pool: held.queue.policy.Task.Pool, Wanted: true})
 		}
 	}
 }
@@ -269,6 +269,7 @@ func (l *leaseManager) vacate(node string, leases []*eventspb.Lease) {
 			c.vacated = true
 			c.countHeld(-1)
 			l.activate(c.queue)
+			l.activateAll(c.pool.heldBack)
 		}
 	}
 }

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"math"
+	"math/rand/v2"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
@@ -21,9 +22,12 @@ type queueState struct {
 	waitingRoom
 	lanes  map[state.VersionKey]*lane
 	leases map[uint64]*messageLease
-	// held counts the leases of each node, except the vacated ones. heldByVersion divides them further.
-	held          map[string]int
-	heldByVersion map[holder]int
+	// held counts the leases of each node, except the vacated ones, and unvacated those of all nodes.
+	held      map[string]int
+	unvacated int
+	// salt keeps its groups apart from those of the pool's other queues. lastTurn is pool.turns as of its latest lease.
+	pool           *pool
+	salt, lastTurn uint64
 	// lastVersion is that of the latest lease, and searchedAt is when the leader last looked for another. See anyDemand.
 	lastVersion uint64
 	searchedAt  time.Time
@@ -49,16 +53,14 @@ type queueState struct {
 	groups       map[uint64]*groupState
 	limitedLines int
 	groupHold    hold
-	// window limits calls, which counts the leased batches whose calls have not ended. cpus and timeout are
-	// those of the message that it was last asked about, and adaptive means that the window applied to the latest one.
-	window   window.Queue
+	// cpus and timeout are those of the message that the window was last asked about, and adaptive means that it applied to the latest one.
 	adaptive bool
 	// lastWait is how long the latest leased message had been ready.
-	lastWait    time.Duration
-	neighbors   *window.Neighbors
-	calls, cpus int
-	timeout     time.Duration
-	hold        hold
+	lastWait  time.Duration
+	neighbors *window.Neighbors
+	cpus      int
+	timeout   time.Duration
+	hold      hold
 	// batches counts the leased batches, and retrying the retries among them. retriedLast means that the latest was one.
 	batches, retrying int
 	retriedLast       bool
@@ -85,8 +87,9 @@ func (l *leaseManager) queue(name string) *queueState {
 			name: name, policy: l.policy(name), lanes: map[state.VersionKey]*lane{},
 			leases: map[uint64]*messageLease{}, held: map[string]int{}, released: map[uint64]bool{}, busyKeys: map[string]int{},
 			reserved: map[reservationKey]*reservation{}, groups: map[uint64]*groupState{},
-			heldByVersion: map[holder]int{}, inheritedKeys: map[string]bool{}, neighbors: &l.neighbors,
+			salt: rand.Uint64(), inheritedKeys: map[string]bool{}, neighbors: &l.neighbors,
 		}
+		q.pool = l.poolOf(q)
 		l.queues[name] = q
 		q.barrier = l.firstBarrier(name)
 	}

@@ -231,7 +231,7 @@ func (m *Manager) CheckFeed(ctx context.Context, view *state.View, t *clusterpb.
 		return fmt.Errorf("connection %s is to %s, which does not serve %s", f.Connection, engine.Name, f.Kind)
 	} else if engine != nil && engine.Copies && t != nil {
 		return nil
-	} else if v, err := view.Resolve(state.AppName(f.App), state.FunctionName(t.GetFunction()), t.GetQualifier(), 0); err == nil && v.Config.GetJob() && engine != nil && engine.NoJobs {
+	} else if v, err := view.Resolve(state.AppName(f.App), state.FunctionName(t.GetFunction()), t.GetQualifier(), 0); err == nil && v.IsJob() && engine != nil && engine.NoJobs {
 		return fmt.Errorf("starting a job from %s is %w; let a function pass the work to a queue", engine.Name, ErrRefused)
 	} else if err := paused(view, f); err != nil && !f.unchanged(m.cfg.View()) {
 		return errdefs.New(errdefs.ErrConflict, "its server cannot be checked: "+err.Error())

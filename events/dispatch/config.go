@@ -86,6 +86,9 @@ type Config struct {
 	// WindowTimeout returns how long a call for a message of Kafka or JetStream may run, or 0 if the
 	// trigger's calls have no window. By default, none has.
 	WindowTimeout func(queue string) time.Duration
+	// Stalled returns the tasks of a function's calls on this node, if all of those wait for other calls. name is
+	// that of one of its tasks. It may be nil.
+	Stalled func(app, name string) []string
 	// Permit returns an error unless a function, given as NAME:QUALIFIER, may send to a
 	// destination. If it is nil, all may.
 	Permit func(app, function string, to Destination) error

@@ -96,12 +96,12 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 		cancel()
 		for _, w := range works {
 			if w.Wanted {
-				d.holdings.handOver(events.HoldKey(w.Queue, w.Version))
+				d.holdings.handOver(holdKey(w))
 				continue
 			}
 			n := slotsFor(w)
 			d.slots.acquire(n)
-			h := d.holdings.join(events.HoldKey(w.Queue, w.Version))
+			h := d.holdings.join(holdKey(w))
 			work := d.prepare(w, h)
 			jobs.Go(func() {
 				defer h.leave()

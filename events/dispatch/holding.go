@@ -44,6 +44,8 @@ type holding struct {
 	usedAt  time.Time
 	// latest is like the call of the latest leased batch. It is nil if the queue's messages call no function.
 	latest *plugins.Call
+	// ofTasks means that the batches come from the queues of a function's tasks.
+	ofTasks bool
 	// full means that the node had all the leases that it wanted when it last asked.
 	full bool
 	// sized means that a batch has asked to fetch, and so has set Payload.
@@ -59,6 +61,9 @@ type holding struct {
 	// commit is nil unless finished calls wait for others.
 	commit *groupCommit
 }
+
+// holdKey returns the key of the holding that a batch belongs to. The queues of a function's tasks share one.
+func holdKey(w *events.Work) string { return events.HoldKey(cmp.Or(w.Pool, w.Queue), w.Version) }
 
 // join counts a batch of a queue until it calls leave.
 func (hs *holdings) join(queue string) *holding {
@@ -92,6 +97,7 @@ func (h *holding) expect(work *events.Work, call *plugins.Call) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.latest = call
+	h.ofTasks = work.Pool != ""
 	if slices.ContainsFunc(work.Tasks, func(t *events.Task) bool { return t.GetMessage().GetInput() != nil }) {
 		if !h.sized { // an object counts as large until one has shown its size
 			h.Payload = prefetch.FetchBytes
@@ -108,7 +114,7 @@ func (h *holding) expect(work *events.Work, call *plugins.Call) {
 func (d *Dispatcher) leaseRequest(free int) *eventspb.LeaseRequest {
 	req := &eventspb.LeaseRequest{
 		Max: int32(free), Batches: batchesPerLease, WaitMs: events.MaxWait.Milliseconds(),
-		ByVersion: true, DefaultHold: firstLeases, Hold: map[string]int32{}, Ahead: map[string]int32{},
+		ByVersion: true, DefaultHold: firstLeases, Hold: map[string]int32{}, Ahead: map[string]int32{}, Stalls: map[string]*eventspb.Stall{},
 	}
 	hs := &d.holdings
 	hs.mu.Lock()
@@ -125,6 +131,9 @@ func (d *Dispatcher) leaseRequest(free int) *eventspb.LeaseRequest {
 			req.Ahead[queue] = int32(ahead)
 		}
 		h.update(func() {
+			if h.ofTasks {
+				d.reportStallLocked(req, queue, h)
+			}
 			if h.full || h.Waiting > 0 {
 				req.WaitMs = prefetch.AskEvery.Milliseconds()
 			}
@@ -134,6 +143,20 @@ func (d *Dispatcher) leaseRequest(free int) *eventspb.LeaseRequest {
 		})
 	}
 	return req
+}
+
+// stallCheck is how often a node that runs tasks asks again, because their calls may all have come to wait.
+const stallCheck = 250 * time.Millisecond
+
+// reportStallLocked adds an [eventspb.Stall] to a request, if all calls of the holding's function wait for other calls.
+func (d *Dispatcher) reportStallLocked(req *eventspb.LeaseRequest, key string, h *holding) {
+	req.WaitMs = min(req.GetWaitMs(), stallCheck.Milliseconds())
+	if d.cfg.Stalled == nil || h.latest == nil {
+		return
+	}
+	if tasks := d.cfg.Stalled(h.latest.App, h.latest.Function); tasks != nil {
+		req.Stalls[key] = &eventspb.Stall{Leases: int32(h.Running), Tasks: tasks}
+	}
 }
 
 // want returns how many batches the node should hold, and for how many of those it has no place yet.

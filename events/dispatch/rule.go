@@ -40,6 +40,8 @@ type Rule struct {
 	Check func(context.Context, *eventspb.Message) (invalid, err error)
 	// Job means that the function is a job. Each message is then a call with a status.
 	Job bool
+	// Priority is that of the calls which state none. It is a task's.
+	Priority string
 	// Durable means that each message may start an execution, whose name derives from the message.
 	Durable bool
 	// Partial enables partial batch responses.

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,10 +60,14 @@ func (d *Dispatcher) settle(ctx context.Context, queue string, all []settlement)
 	switch {
 	case err == nil:
 		var counts verdictCounts
-		for _, c := range all {
+		for i, c := range all {
 			counts[c.settle.GetVerdict()]++
+			own := c.settle.GetLease().GetQueue() // the tasks of a function share commits
+			if i+1 == len(all) || all[i+1].settle.GetLease().GetQueue() != own {
+				d.metrics.countSettled(cmp.Or(own, queue), &counts)
+				counts = verdictCounts{}
+			}
 		}
-		d.metrics.countSettled(queue, &counts)
 	case errors.Is(err, events.ErrLeaseLost):
 		d.metrics.lost.WithLabelValues(events.Plain(queue)).Inc()
 	case isRefusal(err) && final(all[0].settle) && len(all[0].appends)+len(all[0].puts) > 0:

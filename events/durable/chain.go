@@ -54,7 +54,7 @@ func (e *Engine) resolver(ctx context.Context, q *Checkpoint) (resolver, error) 
 			return refuse("ResourceNotFoundException", err)
 		case h.Depth >= plugins.MaxDepth:
 			return refuse("RecursiveInvocationException", plugins.ErrTooDeep)
-		case v.Config.GetJob():
+		case v.IsJob():
 			return refuse("InvalidParameterValueException", errors.New("it is a job; start it asynchronously in a step, and let it answer a callback"))
 		case v.Config.GetDurable():
 			t.Execution = newID(now.UnixMilli())

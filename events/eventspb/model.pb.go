@@ -1519,7 +1519,9 @@ type Batch struct {
 	// Instead of deliveries: another node has room for what this one offers, so it should release that.
 	Wanted bool `protobuf:"varint,3,opt,name=wanted,proto3" json:"wanted,omitempty"`
 	// The number of the version that the messages call, or 0; see LeaseRequest.by_version.
-	Version       uint64 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
+	Version uint64 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
+	// If the queue shares its places with others, this stands for it in a LeaseRequest. See events.Policy.Pool.
+	Pool          string `protobuf:"bytes,5,opt,name=pool,proto3" json:"pool,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1580,6 +1582,13 @@ func (x *Batch) GetVersion() uint64 {
 		return x.Version
 	}
 	return 0
+}
+
+func (x *Batch) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
 }
 
 // Record is a message in a stream.
@@ -4594,14 +4603,15 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\tunhurried\x18\n" +
 	" \x01(\bR\tunhurried\x12$\n" +
 	"\rpostponements\x18( \x01(\rR\rpostponements\x12\x1a\n" +
-	"\bposition\x18x \x01(\x04R\bposition\"\x8a\x01\n" +
+	"\bposition\x18x \x01(\x04R\bposition\"\x9e\x01\n" +
 	"\x05Batch\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x129\n" +
 	"\n" +
 	"deliveries\x18\x02 \x03(\v2\x19.covey.events.v1.DeliveryR\n" +
 	"deliveries\x12\x16\n" +
 	"\x06wanted\x18\x03 \x01(\bR\x06wanted\x12\x18\n" +
-	"\aversion\x18\x04 \x01(\x04R\aversion\"X\n" +
+	"\aversion\x18\x04 \x01(\x04R\aversion\x12\x12\n" +
+	"\x04pool\x18\x05 \x01(\tR\x04pool\"X\n" +
 	"\x06Record\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x122\n" +
 	"\amessage\x18\x02 \x01(\v2\x18.covey.events.v1.MessageR\amessage\"\x9f\x02\n" +

@@ -350,7 +350,9 @@ type LeaseRequest struct {
 	// Leases whose payloads the node has fetched, and that wait there for room. See Batch.wanted.
 	Offers []*Lease `protobuf:"bytes,10,rep,name=offers,proto3" json:"offers,omitempty"`
 	// The numbers above apply to each version that a queue's messages call, under the keys of events.HoldKey.
-	ByVersion     bool `protobuf:"varint,11,opt,name=by_version,json=byVersion,proto3" json:"by_version,omitempty"`
+	ByVersion bool `protobuf:"varint,11,opt,name=by_version,json=byVersion,proto3" json:"by_version,omitempty"`
+	// The pools of tasks whose calls on the node all wait for other calls, under the same keys.
+	Stalls        map[string]*Stall `protobuf:"bytes,12,rep,name=stalls,proto3" json:"stalls,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -462,6 +464,68 @@ func (x *LeaseRequest) GetByVersion() bool {
 	return false
 }
 
+func (x *LeaseRequest) GetStalls() map[string]*Stall {
+	if x != nil {
+		return x.Stalls
+	}
+	return nil
+}
+
+// Stall lets a node take one lease beyond its places and the window, so that waiting calls cannot starve those that they wait for.
+type Stall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How many leases of the pool the node holds.
+	Leases int32 `protobuf:"varint,1,opt,name=leases,proto3" json:"leases,omitempty"`
+	// The tasks of the waiting calls. The further lease must be for another.
+	Tasks         []string `protobuf:"bytes,2,rep,name=tasks,proto3" json:"tasks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Stall) Reset() {
+	*x = Stall{}
+	mi := &file_events_eventspb_service_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Stall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Stall) ProtoMessage() {}
+
+func (x *Stall) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_service_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Stall.ProtoReflect.Descriptor instead.
+func (*Stall) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Stall) GetLeases() int32 {
+	if x != nil {
+		return x.Leases
+	}
+	return 0
+}
+
+func (x *Stall) GetTasks() []string {
+	if x != nil {
+		return x.Tasks
+	}
+	return nil
+}
+
 type LeaseResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Batches []*Batch               `protobuf:"bytes,1,rep,name=batches,proto3" json:"batches,omitempty"`
@@ -475,7 +539,7 @@ type LeaseResponse struct {
 
 func (x *LeaseResponse) Reset() {
 	*x = LeaseResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[5]
+	mi := &file_events_eventspb_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -487,7 +551,7 @@ func (x *LeaseResponse) String() string {
 func (*LeaseResponse) ProtoMessage() {}
 
 func (x *LeaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[5]
+	mi := &file_events_eventspb_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -500,7 +564,7 @@ func (x *LeaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseResponse.ProtoReflect.Descriptor instead.
 func (*LeaseResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{5}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *LeaseResponse) GetBatches() []*Batch {
@@ -543,7 +607,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[6]
+	mi := &file_events_eventspb_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -555,7 +619,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[6]
+	mi := &file_events_eventspb_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -568,7 +632,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{6}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RenewRequest) GetLeases() []*Lease {
@@ -624,7 +688,7 @@ type RenewResponse struct {
 
 func (x *RenewResponse) Reset() {
 	*x = RenewResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[7]
+	mi := &file_events_eventspb_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -636,7 +700,7 @@ func (x *RenewResponse) String() string {
 func (*RenewResponse) ProtoMessage() {}
 
 func (x *RenewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[7]
+	mi := &file_events_eventspb_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -649,7 +713,7 @@ func (x *RenewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewResponse.ProtoReflect.Descriptor instead.
 func (*RenewResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{7}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RenewResponse) GetLost() []*Lease {
@@ -681,7 +745,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[8]
+	mi := &file_events_eventspb_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -693,7 +757,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[8]
+	mi := &file_events_eventspb_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -706,7 +770,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{8}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReadRequest) GetStream() string {
@@ -755,7 +819,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[9]
+	mi := &file_events_eventspb_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -767,7 +831,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[9]
+	mi := &file_events_eventspb_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -780,7 +844,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{9}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReadResponse) GetRecords() []*Record {
@@ -815,7 +879,7 @@ type GetRequest struct {
 
 func (x *GetRequest) Reset() {
 	*x = GetRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[10]
+	mi := &file_events_eventspb_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -827,7 +891,7 @@ func (x *GetRequest) String() string {
 func (*GetRequest) ProtoMessage() {}
 
 func (x *GetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[10]
+	mi := &file_events_eventspb_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -840,7 +904,7 @@ func (x *GetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRequest.ProtoReflect.Descriptor instead.
 func (*GetRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{10}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GetRequest) GetKeyspace() string {
@@ -894,7 +958,7 @@ type EndTurnRequest struct {
 
 func (x *EndTurnRequest) Reset() {
 	*x = EndTurnRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[11]
+	mi := &file_events_eventspb_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -906,7 +970,7 @@ func (x *EndTurnRequest) String() string {
 func (*EndTurnRequest) ProtoMessage() {}
 
 func (x *EndTurnRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[11]
+	mi := &file_events_eventspb_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -919,7 +983,7 @@ func (x *EndTurnRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndTurnRequest.ProtoReflect.Descriptor instead.
 func (*EndTurnRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{11}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *EndTurnRequest) GetWriter() uint64 {
@@ -937,7 +1001,7 @@ type EndTurnResponse struct {
 
 func (x *EndTurnResponse) Reset() {
 	*x = EndTurnResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[12]
+	mi := &file_events_eventspb_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -949,7 +1013,7 @@ func (x *EndTurnResponse) String() string {
 func (*EndTurnResponse) ProtoMessage() {}
 
 func (x *EndTurnResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[12]
+	mi := &file_events_eventspb_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -962,7 +1026,7 @@ func (x *EndTurnResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndTurnResponse.ProtoReflect.Descriptor instead.
 func (*EndTurnResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{12}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{13}
 }
 
 type ItemName struct {
@@ -975,7 +1039,7 @@ type ItemName struct {
 
 func (x *ItemName) Reset() {
 	*x = ItemName{}
-	mi := &file_events_eventspb_service_proto_msgTypes[13]
+	mi := &file_events_eventspb_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -987,7 +1051,7 @@ func (x *ItemName) String() string {
 func (*ItemName) ProtoMessage() {}
 
 func (x *ItemName) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[13]
+	mi := &file_events_eventspb_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1000,7 +1064,7 @@ func (x *ItemName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemName.ProtoReflect.Descriptor instead.
 func (*ItemName) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{13}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ItemName) GetKeyspace() string {
@@ -1031,7 +1095,7 @@ type GetResponse struct {
 
 func (x *GetResponse) Reset() {
 	*x = GetResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[14]
+	mi := &file_events_eventspb_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1043,7 +1107,7 @@ func (x *GetResponse) String() string {
 func (*GetResponse) ProtoMessage() {}
 
 func (x *GetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[14]
+	mi := &file_events_eventspb_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1056,7 +1120,7 @@ func (x *GetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResponse.ProtoReflect.Descriptor instead.
 func (*GetResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{14}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GetResponse) GetItem() *Item {
@@ -1110,7 +1174,7 @@ type RangeRequest struct {
 
 func (x *RangeRequest) Reset() {
 	*x = RangeRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[15]
+	mi := &file_events_eventspb_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1122,7 +1186,7 @@ func (x *RangeRequest) String() string {
 func (*RangeRequest) ProtoMessage() {}
 
 func (x *RangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[15]
+	mi := &file_events_eventspb_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1135,7 +1199,7 @@ func (x *RangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeRequest.ProtoReflect.Descriptor instead.
 func (*RangeRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{15}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RangeRequest) GetKeyspace() string {
@@ -1240,7 +1304,7 @@ type RangeResponse struct {
 
 func (x *RangeResponse) Reset() {
 	*x = RangeResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[16]
+	mi := &file_events_eventspb_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1252,7 +1316,7 @@ func (x *RangeResponse) String() string {
 func (*RangeResponse) ProtoMessage() {}
 
 func (x *RangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[16]
+	mi := &file_events_eventspb_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1265,7 +1329,7 @@ func (x *RangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeResponse.ProtoReflect.Descriptor instead.
 func (*RangeResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{16}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RangeResponse) GetItems() []*Item {
@@ -1326,7 +1390,7 @@ type InspectRequest struct {
 
 func (x *InspectRequest) Reset() {
 	*x = InspectRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[17]
+	mi := &file_events_eventspb_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1338,7 +1402,7 @@ func (x *InspectRequest) String() string {
 func (*InspectRequest) ProtoMessage() {}
 
 func (x *InspectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[17]
+	mi := &file_events_eventspb_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1351,7 +1415,7 @@ func (x *InspectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectRequest.ProtoReflect.Descriptor instead.
 func (*InspectRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{17}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *InspectRequest) GetPrefix() string {
@@ -1394,7 +1458,7 @@ type Upcoming struct {
 
 func (x *Upcoming) Reset() {
 	*x = Upcoming{}
-	mi := &file_events_eventspb_service_proto_msgTypes[18]
+	mi := &file_events_eventspb_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1406,7 +1470,7 @@ func (x *Upcoming) String() string {
 func (*Upcoming) ProtoMessage() {}
 
 func (x *Upcoming) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[18]
+	mi := &file_events_eventspb_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1419,7 +1483,7 @@ func (x *Upcoming) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Upcoming.ProtoReflect.Descriptor instead.
 func (*Upcoming) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{18}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Upcoming) GetSender() uint64 {
@@ -1450,7 +1514,7 @@ type InspectResponse struct {
 
 func (x *InspectResponse) Reset() {
 	*x = InspectResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[19]
+	mi := &file_events_eventspb_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1462,7 +1526,7 @@ func (x *InspectResponse) String() string {
 func (*InspectResponse) ProtoMessage() {}
 
 func (x *InspectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[19]
+	mi := &file_events_eventspb_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1475,7 +1539,7 @@ func (x *InspectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectResponse.ProtoReflect.Descriptor instead.
 func (*InspectResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{19}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *InspectResponse) GetQueues() []*QueueInfo {
@@ -1537,7 +1601,7 @@ type BrowseRequest struct {
 
 func (x *BrowseRequest) Reset() {
 	*x = BrowseRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[20]
+	mi := &file_events_eventspb_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1549,7 +1613,7 @@ func (x *BrowseRequest) String() string {
 func (*BrowseRequest) ProtoMessage() {}
 
 func (x *BrowseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[20]
+	mi := &file_events_eventspb_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1562,7 +1626,7 @@ func (x *BrowseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrowseRequest.ProtoReflect.Descriptor instead.
 func (*BrowseRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{20}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *BrowseRequest) GetQueue() string {
@@ -1668,7 +1732,7 @@ type Waiter struct {
 
 func (x *Waiter) Reset() {
 	*x = Waiter{}
-	mi := &file_events_eventspb_service_proto_msgTypes[21]
+	mi := &file_events_eventspb_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1680,7 +1744,7 @@ func (x *Waiter) String() string {
 func (*Waiter) ProtoMessage() {}
 
 func (x *Waiter) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[21]
+	mi := &file_events_eventspb_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1693,7 +1757,7 @@ func (x *Waiter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Waiter.ProtoReflect.Descriptor instead.
 func (*Waiter) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{21}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Waiter) GetQueue() string {
@@ -1720,7 +1784,7 @@ type BrowseResponse struct {
 
 func (x *BrowseResponse) Reset() {
 	*x = BrowseResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[22]
+	mi := &file_events_eventspb_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1732,7 +1796,7 @@ func (x *BrowseResponse) String() string {
 func (*BrowseResponse) ProtoMessage() {}
 
 func (x *BrowseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[22]
+	mi := &file_events_eventspb_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1745,7 +1809,7 @@ func (x *BrowseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrowseResponse.ProtoReflect.Descriptor instead.
 func (*BrowseResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{22}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *BrowseResponse) GetMessages() []*Stored {
@@ -1773,7 +1837,7 @@ type CancelRequest struct {
 
 func (x *CancelRequest) Reset() {
 	*x = CancelRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[23]
+	mi := &file_events_eventspb_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1785,7 +1849,7 @@ func (x *CancelRequest) String() string {
 func (*CancelRequest) ProtoMessage() {}
 
 func (x *CancelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[23]
+	mi := &file_events_eventspb_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1798,7 +1862,7 @@ func (x *CancelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{23}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CancelRequest) GetId() string {
@@ -1825,7 +1889,7 @@ type CancelResponse struct {
 
 func (x *CancelResponse) Reset() {
 	*x = CancelResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[24]
+	mi := &file_events_eventspb_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1837,7 +1901,7 @@ func (x *CancelResponse) String() string {
 func (*CancelResponse) ProtoMessage() {}
 
 func (x *CancelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[24]
+	mi := &file_events_eventspb_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1850,7 +1914,7 @@ func (x *CancelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelResponse.ProtoReflect.Descriptor instead.
 func (*CancelResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{24}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CancelResponse) GetMessage() *Stored {
@@ -1876,7 +1940,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[25]
+	mi := &file_events_eventspb_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1888,7 +1952,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[25]
+	mi := &file_events_eventspb_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1901,7 +1965,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{25}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListGroupsRequest) GetApp() string {
@@ -1957,7 +2021,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[26]
+	mi := &file_events_eventspb_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1969,7 +2033,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[26]
+	mi := &file_events_eventspb_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1982,7 +2046,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{26}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ListGroupsResponse) GetGroups() []*NamedGroup {
@@ -2012,7 +2076,7 @@ type NamedGroup struct {
 
 func (x *NamedGroup) Reset() {
 	*x = NamedGroup{}
-	mi := &file_events_eventspb_service_proto_msgTypes[27]
+	mi := &file_events_eventspb_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2024,7 +2088,7 @@ func (x *NamedGroup) String() string {
 func (*NamedGroup) ProtoMessage() {}
 
 func (x *NamedGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[27]
+	mi := &file_events_eventspb_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2037,7 +2101,7 @@ func (x *NamedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamedGroup.ProtoReflect.Descriptor instead.
 func (*NamedGroup) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{27}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *NamedGroup) GetName() string {
@@ -2080,7 +2144,7 @@ type GroupQueue struct {
 
 func (x *GroupQueue) Reset() {
 	*x = GroupQueue{}
-	mi := &file_events_eventspb_service_proto_msgTypes[28]
+	mi := &file_events_eventspb_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2092,7 +2156,7 @@ func (x *GroupQueue) String() string {
 func (*GroupQueue) ProtoMessage() {}
 
 func (x *GroupQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[28]
+	mi := &file_events_eventspb_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2105,7 +2169,7 @@ func (x *GroupQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupQueue.ProtoReflect.Descriptor instead.
 func (*GroupQueue) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{28}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *GroupQueue) GetQueue() string {
@@ -2143,7 +2207,7 @@ type CountGroupRequest struct {
 
 func (x *CountGroupRequest) Reset() {
 	*x = CountGroupRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[29]
+	mi := &file_events_eventspb_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2155,7 +2219,7 @@ func (x *CountGroupRequest) String() string {
 func (*CountGroupRequest) ProtoMessage() {}
 
 func (x *CountGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[29]
+	mi := &file_events_eventspb_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2168,7 +2232,7 @@ func (x *CountGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountGroupRequest.ProtoReflect.Descriptor instead.
 func (*CountGroupRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{29}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CountGroupRequest) GetApp() string {
@@ -2208,7 +2272,7 @@ type CountGroupResponse struct {
 
 func (x *CountGroupResponse) Reset() {
 	*x = CountGroupResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[30]
+	mi := &file_events_eventspb_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2220,7 +2284,7 @@ func (x *CountGroupResponse) String() string {
 func (*CountGroupResponse) ProtoMessage() {}
 
 func (x *CountGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[30]
+	mi := &file_events_eventspb_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2233,7 +2297,7 @@ func (x *CountGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountGroupResponse.ProtoReflect.Descriptor instead.
 func (*CountGroupResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{30}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CountGroupResponse) GetGroup() *GroupInfo {
@@ -2253,7 +2317,7 @@ type HoldingRequest struct {
 
 func (x *HoldingRequest) Reset() {
 	*x = HoldingRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[31]
+	mi := &file_events_eventspb_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2265,7 +2329,7 @@ func (x *HoldingRequest) String() string {
 func (*HoldingRequest) ProtoMessage() {}
 
 func (x *HoldingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[31]
+	mi := &file_events_eventspb_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2278,7 +2342,7 @@ func (x *HoldingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldingRequest.ProtoReflect.Descriptor instead.
 func (*HoldingRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{31}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *HoldingRequest) GetTerm() uint64 {
@@ -2299,7 +2363,7 @@ type HoldingResponse struct {
 
 func (x *HoldingResponse) Reset() {
 	*x = HoldingResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[32]
+	mi := &file_events_eventspb_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2311,7 +2375,7 @@ func (x *HoldingResponse) String() string {
 func (*HoldingResponse) ProtoMessage() {}
 
 func (x *HoldingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[32]
+	mi := &file_events_eventspb_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2324,7 +2388,7 @@ func (x *HoldingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldingResponse.ProtoReflect.Descriptor instead.
 func (*HoldingResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{32}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *HoldingResponse) GetHeld() []*Held {
@@ -2353,7 +2417,7 @@ type Held struct {
 
 func (x *Held) Reset() {
 	*x = Held{}
-	mi := &file_events_eventspb_service_proto_msgTypes[33]
+	mi := &file_events_eventspb_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2365,7 +2429,7 @@ func (x *Held) String() string {
 func (*Held) ProtoMessage() {}
 
 func (x *Held) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[33]
+	mi := &file_events_eventspb_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2378,7 +2442,7 @@ func (x *Held) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Held.ProtoReflect.Descriptor instead.
 func (*Held) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{33}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Held) GetLease() *Lease {
@@ -2405,7 +2469,7 @@ type BlobsRequest struct {
 
 func (x *BlobsRequest) Reset() {
 	*x = BlobsRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[34]
+	mi := &file_events_eventspb_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2417,7 +2481,7 @@ func (x *BlobsRequest) String() string {
 func (*BlobsRequest) ProtoMessage() {}
 
 func (x *BlobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[34]
+	mi := &file_events_eventspb_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2430,7 +2494,7 @@ func (x *BlobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobsRequest.ProtoReflect.Descriptor instead.
 func (*BlobsRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{34}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *BlobsRequest) GetAfter() string {
@@ -2452,7 +2516,7 @@ type BlobsResponse struct {
 
 func (x *BlobsResponse) Reset() {
 	*x = BlobsResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[35]
+	mi := &file_events_eventspb_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2464,7 +2528,7 @@ func (x *BlobsResponse) String() string {
 func (*BlobsResponse) ProtoMessage() {}
 
 func (x *BlobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[35]
+	mi := &file_events_eventspb_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2477,7 +2541,7 @@ func (x *BlobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobsResponse.ProtoReflect.Descriptor instead.
 func (*BlobsResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{35}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *BlobsResponse) GetDigests() []string {
@@ -2506,7 +2570,7 @@ type ReferrersRequest struct {
 
 func (x *ReferrersRequest) Reset() {
 	*x = ReferrersRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[36]
+	mi := &file_events_eventspb_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2518,7 +2582,7 @@ func (x *ReferrersRequest) String() string {
 func (*ReferrersRequest) ProtoMessage() {}
 
 func (x *ReferrersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[36]
+	mi := &file_events_eventspb_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2531,7 +2595,7 @@ func (x *ReferrersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReferrersRequest.ProtoReflect.Descriptor instead.
 func (*ReferrersRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{36}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ReferrersRequest) GetBlobs() []string {
@@ -2559,7 +2623,7 @@ type ReferrersResponse struct {
 
 func (x *ReferrersResponse) Reset() {
 	*x = ReferrersResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[37]
+	mi := &file_events_eventspb_service_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2571,7 +2635,7 @@ func (x *ReferrersResponse) String() string {
 func (*ReferrersResponse) ProtoMessage() {}
 
 func (x *ReferrersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[37]
+	mi := &file_events_eventspb_service_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2584,7 +2648,7 @@ func (x *ReferrersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReferrersResponse.ProtoReflect.Descriptor instead.
 func (*ReferrersResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{37}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ReferrersResponse) GetReferrers() []*Referrer {
@@ -2609,7 +2673,7 @@ type CopyRequest struct {
 
 func (x *CopyRequest) Reset() {
 	*x = CopyRequest{}
-	mi := &file_events_eventspb_service_proto_msgTypes[38]
+	mi := &file_events_eventspb_service_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2621,7 +2685,7 @@ func (x *CopyRequest) String() string {
 func (*CopyRequest) ProtoMessage() {}
 
 func (x *CopyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[38]
+	mi := &file_events_eventspb_service_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2634,7 +2698,7 @@ func (x *CopyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyRequest.ProtoReflect.Descriptor instead.
 func (*CopyRequest) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{38}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{39}
 }
 
 type CopyResponse struct {
@@ -2646,7 +2710,7 @@ type CopyResponse struct {
 
 func (x *CopyResponse) Reset() {
 	*x = CopyResponse{}
-	mi := &file_events_eventspb_service_proto_msgTypes[39]
+	mi := &file_events_eventspb_service_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2658,7 +2722,7 @@ func (x *CopyResponse) String() string {
 func (*CopyResponse) ProtoMessage() {}
 
 func (x *CopyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[39]
+	mi := &file_events_eventspb_service_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2671,7 +2735,7 @@ func (x *CopyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyResponse.ProtoReflect.Descriptor instead.
 func (*CopyResponse) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{39}
+	return file_events_eventspb_service_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *CopyResponse) GetData() []byte {
@@ -2698,7 +2762,7 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\x04code\x18\x01 \x01(\x0e2\x1c.covey.events.v1.RefusalCodeR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x1c\n" +
 	"\tcondition\x18\x03 \x01(\x05R\tcondition\x12)\n" +
-	"\x04item\x18\x04 \x01(\v2\x15.covey.events.v1.ItemR\x04item\"\xf6\x03\n" +
+	"\x04item\x18\x04 \x01(\v2\x15.covey.events.v1.ItemR\x04item\"\x8c\x05\n" +
 	"\fLeaseRequest\x12\x10\n" +
 	"\x03max\x18\x01 \x01(\x05R\x03max\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x17\n" +
@@ -2712,14 +2776,21 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\x06offers\x18\n" +
 	" \x03(\v2\x16.covey.events.v1.LeaseR\x06offers\x12\x1d\n" +
 	"\n" +
-	"by_version\x18\v \x01(\bR\tbyVersion\x1a7\n" +
+	"by_version\x18\v \x01(\bR\tbyVersion\x12A\n" +
+	"\x06stalls\x18\f \x03(\v2).covey.events.v1.LeaseRequest.StallsEntryR\x06stalls\x1a7\n" +
 	"\tHoldEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x05R\x05value:\x028\x01\x1a8\n" +
 	"\n" +
 	"AheadEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x05R\x05value:\x028\x01\"r\n" +
+	"\x05value\x18\x02 \x01(\x05R\x05value:\x028\x01\x1aQ\n" +
+	"\vStallsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12,\n" +
+	"\x05value\x18\x02 \x01(\v2\x16.covey.events.v1.StallR\x05value:\x028\x01\"5\n" +
+	"\x05Stall\x12\x16\n" +
+	"\x06leases\x18\x01 \x01(\x05R\x06leases\x12\x14\n" +
+	"\x05tasks\x18\x02 \x03(\tR\x05tasks\"r\n" +
 	"\rLeaseResponse\x120\n" +
 	"\abatches\x18\x01 \x03(\v2\x16.covey.events.v1.BatchR\abatches\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1b\n" +
@@ -2920,7 +2991,7 @@ func file_events_eventspb_service_proto_rawDescGZIP() []byte {
 }
 
 var file_events_eventspb_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_events_eventspb_service_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
+var file_events_eventspb_service_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
 var file_events_eventspb_service_proto_goTypes = []any{
 	(RefusalCode)(0),           // 0: covey.events.v1.RefusalCode
 	(*CommitRequest)(nil),      // 1: covey.events.v1.CommitRequest
@@ -2928,132 +2999,136 @@ var file_events_eventspb_service_proto_goTypes = []any{
 	(*TxnResult)(nil),          // 3: covey.events.v1.TxnResult
 	(*Refusal)(nil),            // 4: covey.events.v1.Refusal
 	(*LeaseRequest)(nil),       // 5: covey.events.v1.LeaseRequest
-	(*LeaseResponse)(nil),      // 6: covey.events.v1.LeaseResponse
-	(*RenewRequest)(nil),       // 7: covey.events.v1.RenewRequest
-	(*RenewResponse)(nil),      // 8: covey.events.v1.RenewResponse
-	(*ReadRequest)(nil),        // 9: covey.events.v1.ReadRequest
-	(*ReadResponse)(nil),       // 10: covey.events.v1.ReadResponse
-	(*GetRequest)(nil),         // 11: covey.events.v1.GetRequest
-	(*EndTurnRequest)(nil),     // 12: covey.events.v1.EndTurnRequest
-	(*EndTurnResponse)(nil),    // 13: covey.events.v1.EndTurnResponse
-	(*ItemName)(nil),           // 14: covey.events.v1.ItemName
-	(*GetResponse)(nil),        // 15: covey.events.v1.GetResponse
-	(*RangeRequest)(nil),       // 16: covey.events.v1.RangeRequest
-	(*RangeResponse)(nil),      // 17: covey.events.v1.RangeResponse
-	(*InspectRequest)(nil),     // 18: covey.events.v1.InspectRequest
-	(*Upcoming)(nil),           // 19: covey.events.v1.Upcoming
-	(*InspectResponse)(nil),    // 20: covey.events.v1.InspectResponse
-	(*BrowseRequest)(nil),      // 21: covey.events.v1.BrowseRequest
-	(*Waiter)(nil),             // 22: covey.events.v1.Waiter
-	(*BrowseResponse)(nil),     // 23: covey.events.v1.BrowseResponse
-	(*CancelRequest)(nil),      // 24: covey.events.v1.CancelRequest
-	(*CancelResponse)(nil),     // 25: covey.events.v1.CancelResponse
-	(*ListGroupsRequest)(nil),  // 26: covey.events.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil), // 27: covey.events.v1.ListGroupsResponse
-	(*NamedGroup)(nil),         // 28: covey.events.v1.NamedGroup
-	(*GroupQueue)(nil),         // 29: covey.events.v1.GroupQueue
-	(*CountGroupRequest)(nil),  // 30: covey.events.v1.CountGroupRequest
-	(*CountGroupResponse)(nil), // 31: covey.events.v1.CountGroupResponse
-	(*HoldingRequest)(nil),     // 32: covey.events.v1.HoldingRequest
-	(*HoldingResponse)(nil),    // 33: covey.events.v1.HoldingResponse
-	(*Held)(nil),               // 34: covey.events.v1.Held
-	(*BlobsRequest)(nil),       // 35: covey.events.v1.BlobsRequest
-	(*BlobsResponse)(nil),      // 36: covey.events.v1.BlobsResponse
-	(*ReferrersRequest)(nil),   // 37: covey.events.v1.ReferrersRequest
-	(*ReferrersResponse)(nil),  // 38: covey.events.v1.ReferrersResponse
-	(*CopyRequest)(nil),        // 39: covey.events.v1.CopyRequest
-	(*CopyResponse)(nil),       // 40: covey.events.v1.CopyResponse
-	nil,                        // 41: covey.events.v1.LeaseRequest.HoldEntry
-	nil,                        // 42: covey.events.v1.LeaseRequest.AheadEntry
-	nil,                        // 43: covey.events.v1.InspectResponse.SizesEntry
-	(*Txn)(nil),                // 44: covey.events.v1.Txn
-	(*Outcome)(nil),            // 45: covey.events.v1.Outcome
-	(*Item)(nil),               // 46: covey.events.v1.Item
-	(*Lease)(nil),              // 47: covey.events.v1.Lease
-	(*Batch)(nil),              // 48: covey.events.v1.Batch
-	(*Record)(nil),             // 49: covey.events.v1.Record
-	(*QueueInfo)(nil),          // 50: covey.events.v1.QueueInfo
-	(*StreamInfo)(nil),         // 51: covey.events.v1.StreamInfo
-	(*Stored)(nil),             // 52: covey.events.v1.Stored
-	(*GroupInfo)(nil),          // 53: covey.events.v1.GroupInfo
-	(*Referrer)(nil),           // 54: covey.events.v1.Referrer
-	(*SurveyRequest)(nil),      // 55: covey.events.v1.SurveyRequest
-	(*SurveyResponse)(nil),     // 56: covey.events.v1.SurveyResponse
+	(*Stall)(nil),              // 6: covey.events.v1.Stall
+	(*LeaseResponse)(nil),      // 7: covey.events.v1.LeaseResponse
+	(*RenewRequest)(nil),       // 8: covey.events.v1.RenewRequest
+	(*RenewResponse)(nil),      // 9: covey.events.v1.RenewResponse
+	(*ReadRequest)(nil),        // 10: covey.events.v1.ReadRequest
+	(*ReadResponse)(nil),       // 11: covey.events.v1.ReadResponse
+	(*GetRequest)(nil),         // 12: covey.events.v1.GetRequest
+	(*EndTurnRequest)(nil),     // 13: covey.events.v1.EndTurnRequest
+	(*EndTurnResponse)(nil),    // 14: covey.events.v1.EndTurnResponse
+	(*ItemName)(nil),           // 15: covey.events.v1.ItemName
+	(*GetResponse)(nil),        // 16: covey.events.v1.GetResponse
+	(*RangeRequest)(nil),       // 17: covey.events.v1.RangeRequest
+	(*RangeResponse)(nil),      // 18: covey.events.v1.RangeResponse
+	(*InspectRequest)(nil),     // 19: covey.events.v1.InspectRequest
+	(*Upcoming)(nil),           // 20: covey.events.v1.Upcoming
+	(*InspectResponse)(nil),    // 21: covey.events.v1.InspectResponse
+	(*BrowseRequest)(nil),      // 22: covey.events.v1.BrowseRequest
+	(*Waiter)(nil),             // 23: covey.events.v1.Waiter
+	(*BrowseResponse)(nil),     // 24: covey.events.v1.BrowseResponse
+	(*CancelRequest)(nil),      // 25: covey.events.v1.CancelRequest
+	(*CancelResponse)(nil),     // 26: covey.events.v1.CancelResponse
+	(*ListGroupsRequest)(nil),  // 27: covey.events.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil), // 28: covey.events.v1.ListGroupsResponse
+	(*NamedGroup)(nil),         // 29: covey.events.v1.NamedGroup
+	(*GroupQueue)(nil),         // 30: covey.events.v1.GroupQueue
+	(*CountGroupRequest)(nil),  // 31: covey.events.v1.CountGroupRequest
+	(*CountGroupResponse)(nil), // 32: covey.events.v1.CountGroupResponse
+	(*HoldingRequest)(nil),     // 33: covey.events.v1.HoldingRequest
+	(*HoldingResponse)(nil),    // 34: covey.events.v1.HoldingResponse
+	(*Held)(nil),               // 35: covey.events.v1.Held
+	(*BlobsRequest)(nil),       // 36: covey.events.v1.BlobsRequest
+	(*BlobsResponse)(nil),      // 37: covey.events.v1.BlobsResponse
+	(*ReferrersRequest)(nil),   // 38: covey.events.v1.ReferrersRequest
+	(*ReferrersResponse)(nil),  // 39: covey.events.v1.ReferrersResponse
+	(*CopyRequest)(nil),        // 40: covey.events.v1.CopyRequest
+	(*CopyResponse)(nil),       // 41: covey.events.v1.CopyResponse
+	nil,                        // 42: covey.events.v1.LeaseRequest.HoldEntry
+	nil,                        // 43: covey.events.v1.LeaseRequest.AheadEntry
+	nil,                        // 44: covey.events.v1.LeaseRequest.StallsEntry
+	nil,                        // 45: covey.events.v1.InspectResponse.SizesEntry
+	(*Txn)(nil),                // 46: covey.events.v1.Txn
+	(*Outcome)(nil),            // 47: covey.events.v1.Outcome
+	(*Item)(nil),               // 48: covey.events.v1.Item
+	(*Lease)(nil),              // 49: covey.events.v1.Lease
+	(*Batch)(nil),              // 50: covey.events.v1.Batch
+	(*Record)(nil),             // 51: covey.events.v1.Record
+	(*QueueInfo)(nil),          // 52: covey.events.v1.QueueInfo
+	(*StreamInfo)(nil),         // 53: covey.events.v1.StreamInfo
+	(*Stored)(nil),             // 54: covey.events.v1.Stored
+	(*GroupInfo)(nil),          // 55: covey.events.v1.GroupInfo
+	(*Referrer)(nil),           // 56: covey.events.v1.Referrer
+	(*SurveyRequest)(nil),      // 57: covey.events.v1.SurveyRequest
+	(*SurveyResponse)(nil),     // 58: covey.events.v1.SurveyResponse
 }
 var file_events_eventspb_service_proto_depIdxs = []int32{
-	44, // 0: covey.events.v1.CommitRequest.txns:type_name -> covey.events.v1.Txn
+	46, // 0: covey.events.v1.CommitRequest.txns:type_name -> covey.events.v1.Txn
 	3,  // 1: covey.events.v1.CommitResponse.results:type_name -> covey.events.v1.TxnResult
-	45, // 2: covey.events.v1.TxnResult.outcome:type_name -> covey.events.v1.Outcome
+	47, // 2: covey.events.v1.TxnResult.outcome:type_name -> covey.events.v1.Outcome
 	4,  // 3: covey.events.v1.TxnResult.refusal:type_name -> covey.events.v1.Refusal
 	0,  // 4: covey.events.v1.Refusal.code:type_name -> covey.events.v1.RefusalCode
-	46, // 5: covey.events.v1.Refusal.item:type_name -> covey.events.v1.Item
-	41, // 6: covey.events.v1.LeaseRequest.hold:type_name -> covey.events.v1.LeaseRequest.HoldEntry
-	42, // 7: covey.events.v1.LeaseRequest.ahead:type_name -> covey.events.v1.LeaseRequest.AheadEntry
-	47, // 8: covey.events.v1.LeaseRequest.offers:type_name -> covey.events.v1.Lease
-	48, // 9: covey.events.v1.LeaseResponse.batches:type_name -> covey.events.v1.Batch
-	47, // 10: covey.events.v1.RenewRequest.leases:type_name -> covey.events.v1.Lease
-	47, // 11: covey.events.v1.RenewRequest.vacated:type_name -> covey.events.v1.Lease
-	47, // 12: covey.events.v1.RenewResponse.lost:type_name -> covey.events.v1.Lease
-	47, // 13: covey.events.v1.RenewResponse.cancelled:type_name -> covey.events.v1.Lease
-	49, // 14: covey.events.v1.ReadResponse.records:type_name -> covey.events.v1.Record
-	14, // 15: covey.events.v1.GetRequest.names:type_name -> covey.events.v1.ItemName
-	46, // 16: covey.events.v1.GetResponse.item:type_name -> covey.events.v1.Item
-	46, // 17: covey.events.v1.GetResponse.items:type_name -> covey.events.v1.Item
-	46, // 18: covey.events.v1.RangeResponse.items:type_name -> covey.events.v1.Item
-	19, // 19: covey.events.v1.InspectRequest.upcoming:type_name -> covey.events.v1.Upcoming
-	50, // 20: covey.events.v1.InspectResponse.queues:type_name -> covey.events.v1.QueueInfo
-	51, // 21: covey.events.v1.InspectResponse.streams:type_name -> covey.events.v1.StreamInfo
-	43, // 22: covey.events.v1.InspectResponse.sizes:type_name -> covey.events.v1.InspectResponse.SizesEntry
-	22, // 23: covey.events.v1.BrowseRequest.waiter:type_name -> covey.events.v1.Waiter
-	52, // 24: covey.events.v1.BrowseResponse.messages:type_name -> covey.events.v1.Stored
-	52, // 25: covey.events.v1.CancelResponse.message:type_name -> covey.events.v1.Stored
-	28, // 26: covey.events.v1.ListGroupsResponse.groups:type_name -> covey.events.v1.NamedGroup
-	53, // 27: covey.events.v1.NamedGroup.info:type_name -> covey.events.v1.GroupInfo
-	29, // 28: covey.events.v1.NamedGroup.queues:type_name -> covey.events.v1.GroupQueue
-	22, // 29: covey.events.v1.CountGroupRequest.waiter:type_name -> covey.events.v1.Waiter
-	53, // 30: covey.events.v1.CountGroupResponse.group:type_name -> covey.events.v1.GroupInfo
-	34, // 31: covey.events.v1.HoldingResponse.held:type_name -> covey.events.v1.Held
-	47, // 32: covey.events.v1.Held.lease:type_name -> covey.events.v1.Lease
-	54, // 33: covey.events.v1.ReferrersResponse.referrers:type_name -> covey.events.v1.Referrer
-	1,  // 34: covey.events.v1.Events.Commit:input_type -> covey.events.v1.CommitRequest
-	5,  // 35: covey.events.v1.Events.Lease:input_type -> covey.events.v1.LeaseRequest
-	7,  // 36: covey.events.v1.Events.Renew:input_type -> covey.events.v1.RenewRequest
-	9,  // 37: covey.events.v1.Events.Read:input_type -> covey.events.v1.ReadRequest
-	11, // 38: covey.events.v1.Events.Get:input_type -> covey.events.v1.GetRequest
-	12, // 39: covey.events.v1.Events.EndTurn:input_type -> covey.events.v1.EndTurnRequest
-	16, // 40: covey.events.v1.Events.Range:input_type -> covey.events.v1.RangeRequest
-	18, // 41: covey.events.v1.Events.Inspect:input_type -> covey.events.v1.InspectRequest
-	21, // 42: covey.events.v1.Events.Browse:input_type -> covey.events.v1.BrowseRequest
-	24, // 43: covey.events.v1.Events.Cancel:input_type -> covey.events.v1.CancelRequest
-	30, // 44: covey.events.v1.Events.CountGroup:input_type -> covey.events.v1.CountGroupRequest
-	26, // 45: covey.events.v1.Events.ListGroups:input_type -> covey.events.v1.ListGroupsRequest
-	55, // 46: covey.events.v1.Events.Survey:input_type -> covey.events.v1.SurveyRequest
-	32, // 47: covey.events.v1.Events.Holding:input_type -> covey.events.v1.HoldingRequest
-	35, // 48: covey.events.v1.Events.Blobs:input_type -> covey.events.v1.BlobsRequest
-	37, // 49: covey.events.v1.Events.Referrers:input_type -> covey.events.v1.ReferrersRequest
-	39, // 50: covey.events.v1.Copies.Copy:input_type -> covey.events.v1.CopyRequest
-	2,  // 51: covey.events.v1.Events.Commit:output_type -> covey.events.v1.CommitResponse
-	6,  // 52: covey.events.v1.Events.Lease:output_type -> covey.events.v1.LeaseResponse
-	8,  // 53: covey.events.v1.Events.Renew:output_type -> covey.events.v1.RenewResponse
-	10, // 54: covey.events.v1.Events.Read:output_type -> covey.events.v1.ReadResponse
-	15, // 55: covey.events.v1.Events.Get:output_type -> covey.events.v1.GetResponse
-	13, // 56: covey.events.v1.Events.EndTurn:output_type -> covey.events.v1.EndTurnResponse
-	17, // 57: covey.events.v1.Events.Range:output_type -> covey.events.v1.RangeResponse
-	20, // 58: covey.events.v1.Events.Inspect:output_type -> covey.events.v1.InspectResponse
-	23, // 59: covey.events.v1.Events.Browse:output_type -> covey.events.v1.BrowseResponse
-	25, // 60: covey.events.v1.Events.Cancel:output_type -> covey.events.v1.CancelResponse
-	31, // 61: covey.events.v1.Events.CountGroup:output_type -> covey.events.v1.CountGroupResponse
-	27, // 62: covey.events.v1.Events.ListGroups:output_type -> covey.events.v1.ListGroupsResponse
-	56, // 63: covey.events.v1.Events.Survey:output_type -> covey.events.v1.SurveyResponse
-	33, // 64: covey.events.v1.Events.Holding:output_type -> covey.events.v1.HoldingResponse
-	36, // 65: covey.events.v1.Events.Blobs:output_type -> covey.events.v1.BlobsResponse
-	38, // 66: covey.events.v1.Events.Referrers:output_type -> covey.events.v1.ReferrersResponse
-	40, // 67: covey.events.v1.Copies.Copy:output_type -> covey.events.v1.CopyResponse
-	51, // [51:68] is the sub-list for method output_type
-	34, // [34:51] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	48, // 5: covey.events.v1.Refusal.item:type_name -> covey.events.v1.Item
+	42, // 6: covey.events.v1.LeaseRequest.hold:type_name -> covey.events.v1.LeaseRequest.HoldEntry
+	43, // 7: covey.events.v1.LeaseRequest.ahead:type_name -> covey.events.v1.LeaseRequest.AheadEntry
+	49, // 8: covey.events.v1.LeaseRequest.offers:type_name -> covey.events.v1.Lease
+	44, // 9: covey.events.v1.LeaseRequest.stalls:type_name -> covey.events.v1.LeaseRequest.StallsEntry
+	50, // 10: covey.events.v1.LeaseResponse.batches:type_name -> covey.events.v1.Batch
+	49, // 11: covey.events.v1.RenewRequest.leases:type_name -> covey.events.v1.Lease
+	49, // 12: covey.events.v1.RenewRequest.vacated:type_name -> covey.events.v1.Lease
+	49, // 13: covey.events.v1.RenewResponse.lost:type_name -> covey.events.v1.Lease
+	49, // 14: covey.events.v1.RenewResponse.cancelled:type_name -> covey.events.v1.Lease
+	51, // 15: covey.events.v1.ReadResponse.records:type_name -> covey.events.v1.Record
+	15, // 16: covey.events.v1.GetRequest.names:type_name -> covey.events.v1.ItemName
+	48, // 17: covey.events.v1.GetResponse.item:type_name -> covey.events.v1.Item
+	48, // 18: covey.events.v1.GetResponse.items:type_name -> covey.events.v1.Item
+	48, // 19: covey.events.v1.RangeResponse.items:type_name -> covey.events.v1.Item
+	20, // 20: covey.events.v1.InspectRequest.upcoming:type_name -> covey.events.v1.Upcoming
+	52, // 21: covey.events.v1.InspectResponse.queues:type_name -> covey.events.v1.QueueInfo
+	53, // 22: covey.events.v1.InspectResponse.streams:type_name -> covey.events.v1.StreamInfo
+	45, // 23: covey.events.v1.InspectResponse.sizes:type_name -> covey.events.v1.InspectResponse.SizesEntry
+	23, // 24: covey.events.v1.BrowseRequest.waiter:type_name -> covey.events.v1.Waiter
+	54, // 25: covey.events.v1.BrowseResponse.messages:type_name -> covey.events.v1.Stored
+	54, // 26: covey.events.v1.CancelResponse.message:type_name -> covey.events.v1.Stored
+	29, // 27: covey.events.v1.ListGroupsResponse.groups:type_name -> covey.events.v1.NamedGroup
+	55, // 28: covey.events.v1.NamedGroup.info:type_name -> covey.events.v1.GroupInfo
+	30, // 29: covey.events.v1.NamedGroup.queues:type_name -> covey.events.v1.GroupQueue
+	23, // 30: covey.events.v1.CountGroupRequest.waiter:type_name -> covey.events.v1.Waiter
+	55, // 31: covey.events.v1.CountGroupResponse.group:type_name -> covey.events.v1.GroupInfo
+	35, // 32: covey.events.v1.HoldingResponse.held:type_name -> covey.events.v1.Held
+	49, // 33: covey.events.v1.Held.lease:type_name -> covey.events.v1.Lease
+	56, // 34: covey.events.v1.ReferrersResponse.referrers:type_name -> covey.events.v1.Referrer
+	6,  // 35: covey.events.v1.LeaseRequest.StallsEntry.value:type_name -> covey.events.v1.Stall
+	1,  // 36: covey.events.v1.Events.Commit:input_type -> covey.events.v1.CommitRequest
+	5,  // 37: covey.events.v1.Events.Lease:input_type -> covey.events.v1.LeaseRequest
+	8,  // 38: covey.events.v1.Events.Renew:input_type -> covey.events.v1.RenewRequest
+	10, // 39: covey.events.v1.Events.Read:input_type -> covey.events.v1.ReadRequest
+	12, // 40: covey.events.v1.Events.Get:input_type -> covey.events.v1.GetRequest
+	13, // 41: covey.events.v1.Events.EndTurn:input_type -> covey.events.v1.EndTurnRequest
+	17, // 42: covey.events.v1.Events.Range:input_type -> covey.events.v1.RangeRequest
+	19, // 43: covey.events.v1.Events.Inspect:input_type -> covey.events.v1.InspectRequest
+	22, // 44: covey.events.v1.Events.Browse:input_type -> covey.events.v1.BrowseRequest
+	25, // 45: covey.events.v1.Events.Cancel:input_type -> covey.events.v1.CancelRequest
+	31, // 46: covey.events.v1.Events.CountGroup:input_type -> covey.events.v1.CountGroupRequest
+	27, // 47: covey.events.v1.Events.ListGroups:input_type -> covey.events.v1.ListGroupsRequest
+	57, // 48: covey.events.v1.Events.Survey:input_type -> covey.events.v1.SurveyRequest
+	33, // 49: covey.events.v1.Events.Holding:input_type -> covey.events.v1.HoldingRequest
+	36, // 50: covey.events.v1.Events.Blobs:input_type -> covey.events.v1.BlobsRequest
+	38, // 51: covey.events.v1.Events.Referrers:input_type -> covey.events.v1.ReferrersRequest
+	40, // 52: covey.events.v1.Copies.Copy:input_type -> covey.events.v1.CopyRequest
+	2,  // 53: covey.events.v1.Events.Commit:output_type -> covey.events.v1.CommitResponse
+	7,  // 54: covey.events.v1.Events.Lease:output_type -> covey.events.v1.LeaseResponse
+	9,  // 55: covey.events.v1.Events.Renew:output_type -> covey.events.v1.RenewResponse
+	11, // 56: covey.events.v1.Events.Read:output_type -> covey.events.v1.ReadResponse
+	16, // 57: covey.events.v1.Events.Get:output_type -> covey.events.v1.GetResponse
+	14, // 58: covey.events.v1.Events.EndTurn:output_type -> covey.events.v1.EndTurnResponse
+	18, // 59: covey.events.v1.Events.Range:output_type -> covey.events.v1.RangeResponse
+	21, // 60: covey.events.v1.Events.Inspect:output_type -> covey.events.v1.InspectResponse
+	24, // 61: covey.events.v1.Events.Browse:output_type -> covey.events.v1.BrowseResponse
+	26, // 62: covey.events.v1.Events.Cancel:output_type -> covey.events.v1.CancelResponse
+	32, // 63: covey.events.v1.Events.CountGroup:output_type -> covey.events.v1.CountGroupResponse
+	28, // 64: covey.events.v1.Events.ListGroups:output_type -> covey.events.v1.ListGroupsResponse
+	58, // 65: covey.events.v1.Events.Survey:output_type -> covey.events.v1.SurveyResponse
+	34, // 66: covey.events.v1.Events.Holding:output_type -> covey.events.v1.HoldingResponse
+	37, // 67: covey.events.v1.Events.Blobs:output_type -> covey.events.v1.BlobsResponse
+	39, // 68: covey.events.v1.Events.Referrers:output_type -> covey.events.v1.ReferrersResponse
+	41, // 69: covey.events.v1.Copies.Copy:output_type -> covey.events.v1.CopyResponse
+	53, // [53:70] is the sub-list for method output_type
+	36, // [36:53] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_events_eventspb_service_proto_init() }
@@ -3073,7 +3148,7 @@ func file_events_eventspb_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_events_eventspb_service_proto_rawDesc), len(file_events_eventspb_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   43,
+			NumMessages:   45,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -212,12 +212,14 @@ func CheckAgainst(view *state.View, t *clusterpb.Trigger) error {
 	} else if path := loopOf(view, t); path != nil {
 		return fmt.Errorf("events would go round in a loop: %s", strings.Join(path, " -> "))
 	}
-	if t.GetFunction() == "" || view.Function(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction())) == nil {
+	if t.GetFunction() == "" || view.Owner(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction())) == nil {
 		return nil // the state machine reports a missing function
 	}
 	v, err := view.Resolve(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()), t.GetQualifier(), 0)
 	if err != nil {
 		return fmt.Errorf("function %s:%s: %w", t.GetFunction(), t.GetQualifier(), err)
+	} else if err := v.CheckCallable(); err != nil {
+		return fmt.Errorf("function %s: %w", t.GetFunction(), err)
 	}
 	if t.GetRoute().GetFiles().GetDir() != "" && runtimeinfo.Of(v.Config.GetRuntime()).Code == runtimeinfo.Binary {
 		return fmt.Errorf("function %s is a single Go binary and has no folders; use staticBucket", t.GetFunction())
@@ -311,7 +313,7 @@ func destinationExists(view *state.View, app state.AppName, to *clusterpb.Destin
 		return state.IsReceiver(view.Connection(app, to.GetName()))
 	case "function":
 		name, _, _ := strings.Cut(to.GetName(), ":")
-		return view.Function(app, state.FunctionName(name)) != nil
+		return view.Owner(app, state.FunctionName(name)) != nil
 	}
 	return view.Source(state.SourceKey{Kind: state.SourceKind(to.GetKind()), App: app, Name: to.GetName()}) != nil
 }

@@ -37,7 +37,7 @@ func (b *Bindings) durablePolicy(view *state.View, kind events.Kind, app, functi
 func startsExecutions(view *state.View, t *clusterpb.Trigger) bool {
 	app := state.AppName(t.GetApp())
 	name := state.FunctionName(t.GetFunction())
-	if f := view.Function(app, name); f != nil && t.GetAsync() != nil { // a message may name any version
+	if f := view.Owner(app, name); f != nil && t.GetAsync() != nil { // a message may name any version
 		return slices.ContainsFunc(f.Versions, func(v *state.Version) bool { return v.Config.GetDurable() })
 	}
 	some, _ := view.Durable(app, name, t.GetQualifier())

@@ -22,7 +22,7 @@ func versionOf(view *state.View, t *clusterpb.Trigger) *state.Version {
 
 // jobOf returns the version that a trigger calls, or nil unless that is a job.
 func jobOf(view *state.View, t *clusterpb.Trigger) *state.Version {
-	if v := versionOf(view, t); v != nil && v.Config.GetJob() {
+	if v := versionOf(view, t); v != nil && v.IsJob() {
 		return v
 	}
 	return nil
@@ -31,8 +31,9 @@ func jobOf(view *state.View, t *clusterpb.Trigger) *state.Version {
 // jobPolicy adapts the policy of a trigger's queue if its messages may start jobs.
 func (b *Bindings) jobPolicy(view *state.View, t *clusterpb.Trigger, p *events.Policy) {
 	// A message may name any version.
-	f := view.Function(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()))
-	p.Exclusive = f != nil && slices.ContainsFunc(f.Versions, func(v *state.Version) bool { return v.Config.GetJob() })
+	name := state.FunctionName(t.GetFunction())
+	f := view.Owner(state.AppName(t.GetApp()), name)
+	p.Exclusive = f != nil && slices.ContainsFunc(f.Versions, func(v *state.Version) bool { return cmp.Or(v.Entry(name), v).IsJob() })
 	v := jobOf(view, t)
 	if v == nil {
 		return
@@ -65,11 +66,11 @@ func versionRule(view *state.View, t *clusterpb.Trigger, r *dispatch.Rule) *disp
 	}
 	retention := millis(v.Config.GetResultRetentionMs())
 	shortens := retention > 0 && r.ResultRetention > 0
-	if !v.Config.GetJob() && !shortens {
+	if !v.IsJob() && !shortens {
 		return r
 	}
 	own := *r
-	own.Job = v.Config.GetJob()
+	own.Job = v.IsJob()
 	own.ResultRetention = cmp.Or(retention, ResultRetention)
 	if own.Job && r.Retry.MaxAge > 0 { // or a job that fails after hours would be too old for a retry
 		own.Retry.MaxAge += time.Duration(r.Retry.Attempts) * v.Timeout()

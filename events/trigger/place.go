@@ -20,7 +20,7 @@ func (b *Bindings) placePolicy(view *state.View, t *clusterpb.Trigger, rule *dis
 	}
 	app := state.AppName(rule.App)
 	name := state.FunctionName(rule.Function)
-	f := view.Function(app, name)
+	f := view.Owner(app, name)
 	first, _ := view.Resolve(app, name, rule.Qualifier, 0)
 	second, _ := view.Resolve(app, name, rule.Qualifier, 1)
 	p.Mixed = first != second || t.GetAsync() != nil && f != nil && len(f.Versions) > 1 // a call may name any version
@@ -34,7 +34,7 @@ func (b *Bindings) placePolicy(view *state.View, t *clusterpb.Trigger, rule *dis
 		if !v.Config.GetDurable() { // any node can start an execution
 			p = b.placement(v)
 			p.Timeout = v.Timeout()
-			if dispatch.Watched(s.GetMessage()) && v.Config.GetTimeoutIsDefault() {
+			if dispatch.Watched(s.GetMessage()) && v.TimeoutIsDefault() {
 				p.Timeout = max(p.Timeout, state.MapTimeout(b.view().App(app)))
 			}
 		}
@@ -82,13 +82,10 @@ func (b *Bindings) placeDurable(s *eventspb.Stored) events.Placement {
 	return p
 }
 
-// rate returns the rate of a version's function.
+// rate returns the rate of a version's task or function.
 func (b *Bindings) rate(v *state.Version) events.Rate {
-	f := b.view().Function(v.Key.App, v.Key.Function)
-	if f == nil {
-		return events.Rate{}
-	}
-	return events.Rate{Function: f.Key(), PerSecond: f.Rate().GetPerSecond(), Burst: int(f.Rate().GetBurst())}
+	rate, of := b.view().RateOf(v)
+	return events.Rate{Function: of, PerSecond: rate.GetPerSecond(), Burst: int(rate.GetBurst())}
 }
 
 // placement returns where a version's events may run.
@@ -102,7 +99,7 @@ func (b *Bindings) placement(v *state.Version) events.Placement {
 		switch {
 		case !m.Runs(view, v) || m.Draining:
 			return 0
-		case v.Config.GetJob():
+		case v.IsJob():
 			return jobSlots(view, v, m)
 		}
 		return math.MaxInt

@@ -77,6 +77,7 @@ func (b *Bindings) queue(view *state.View, kind events.Kind, key state.SourceKey
 	p.MaxInFlight = int(t.GetMaxConcurrency())
 	p.PerGroup = groupLimits(t)
 	p.Attempts = max(int(t.GetRetry().GetAttempts()), dispatch.MaxLosses) + spareAttempts
+	taskPolicy(view, t, &p)
 	if p.MaxInFlight == 0 {
 		p.MaxInFlight = defaultInFlight(view, t)
 	}

@@ -248,7 +248,7 @@ func checkAuthorizerFunction(view *state.View, t *clusterpb.Trigger, function st
 		return fmt.Errorf("authorizer %s: %w; if the app has a covey.yaml, list it there under functions", function, err)
 	case err != nil:
 		return fmt.Errorf("authorizer %s: %w", function, err)
-	case v.Config.GetJob() || v.Config.GetDurable():
+	case v.IsJob() || v.Config.GetDurable():
 		return fmt.Errorf("authorizer %s must answer at once, so it cannot be a job or durable", function)
 	}
 	return nil

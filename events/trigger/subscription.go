@@ -151,9 +151,9 @@ func orphaned(view *state.View, q *eventspb.QueueInfo) bool {
 	empty := q.GetReady()+q.GetDelayed()+q.GetLeased()+q.GetDead() == 0
 	switch kind {
 	case events.KindAsync:
-		return empty && view.Function(app, state.FunctionName(name)) == nil
+		return empty && view.Owner(app, state.FunctionName(name)) == nil
 	case events.KindSend:
-		return empty && view.Function(app, state.FunctionName(name)) == nil && view.Connection(app, name) == nil
+		return empty && view.Owner(app, state.FunctionName(name)) == nil && view.Connection(app, name) == nil
 	}
 	return events.OwnershipOf(view, q.GetQueue()).Lacking()
 }

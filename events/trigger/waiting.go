@@ -13,15 +13,15 @@ import (
 // awaitsNode reports whether every version that a trigger's messages may call has a node selector, and
 // no member that can run it. The messages then stay in their queue, where they cost nothing.
 func awaitsNode(view *state.View, t *clusterpb.Trigger) bool {
-	f := view.Function(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()))
+	f := view.Owner(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()))
 	if f == nil {
 		return false
 	}
 	versions := f.Versions // an asynchronous call may name any
 	if t.GetAsync() == nil {
 		// These are the two versions of a weighted alias.
-		other, _ := view.Resolve(f.App, f.Name, t.GetQualifier(), 0)
-		primary, _ := view.Resolve(f.App, f.Name, t.GetQualifier(), math.Nextafter(1, 0))
+		other, _ := view.Resolve(f.App, state.FunctionName(t.GetFunction()), t.GetQualifier(), 0)
+		primary, _ := view.Resolve(f.App, state.FunctionName(t.GetFunction()), t.GetQualifier(), math.Nextafter(1, 0))
 		versions = []*state.Version{other, primary}
 	}
 	anyNode := func(state.NodeID) bool { return true }
@@ -46,7 +46,7 @@ func (b *Bindings) DueCalls(view *state.View, queues []*eventspb.QueueInfo) map[
 			continue
 		}
 		batch := max(uint64(t.GetBatch()), 1)
-		if v.Config.GetJob() || v.Config.GetDurable() {
+		if v.IsJob() || v.Config.GetDurable() {
 			batch = 1
 		}
 		calls[v.Key] += (messages + batch - 1) / batch

@@ -95,6 +95,10 @@ func (l *Instance) Commit() {
 
 // store writes lines to the function's log, or holds them back while there is no such function.
 func (l *Instance) store(lines []Line) {
+	for i := range lines {
+		call, _ := l.calls.find(lines[i].RequestID)
+		lines[i].Task = call.Task
+	}
 	l.heldMu.Lock()
 	into := l.into.Load()
 	if into.created == 0 {
@@ -169,8 +173,8 @@ func (l *Instance) append(lines []Line) {
 func (l *Instance) export(lines []Line) {
 	if onLine := l.into.Load().s.onLine; onLine != nil {
 		for _, line := range lines {
-			trace, _ := l.calls.find(line.RequestID)
-			onLine(l.source, line, trace)
+			call, _ := l.calls.find(line.RequestID)
+			onLine(l.source, line, call.Trace)
 		}
 	}
 }

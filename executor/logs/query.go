@@ -27,7 +27,9 @@ type Line struct {
 	Instance string    `json:"instance"`
 	// RequestID is the call that the line belongs to, or empty.
 	RequestID string `json:"request_id,omitempty"`
-	Stream    string `json:"stream"`
+	// Task is the one that the call has run, or empty.
+	Task   string `json:"task,omitempty"`
+	Stream string `json:"stream"`
 	// Level is empty if the line states none.
 	Level   string `json:"level,omitempty"`
 	Message string `json:"message"`
@@ -40,8 +42,8 @@ type Query struct {
 	App, Function string
 	// Version selects one version; 0 means all.
 	Version uint64
-	// RequestID selects the lines of one call; empty means all.
-	RequestID string
+	// RequestID selects the lines of one call, and Task those of a task's calls; empty means all.
+	RequestID, Task string
 	// Since and Until, if set, exclude older and newer lines.
 	Since, Until time.Time
 	// Level is the lowest level to include, and Text what a line must contain, in any case. Both are optional.
@@ -59,6 +61,7 @@ func (q *Query) Match(l *Line) bool {
 	switch {
 	case q.Version != 0 && q.Version != l.Version,
 		q.RequestID != "" && q.RequestID != l.RequestID,
+		q.Task != "" && q.Task != l.Task,
 		q.Level != "" && severity(l.Level) < severity(q.Level),
 		l.Time.Before(q.Since),
 		!q.Until.IsZero() && l.Time.After(q.Until):

@@ -25,6 +25,8 @@ type roster struct {
 
 // Lineage is what the calls and events that a call causes inherit from it.
 type Lineage struct {
+	// Task is the one that the call runs. It is empty if several calls could be meant.
+	Task  string
 	Trace string
 	// Depth counts the invocations that led to the call.
 	Depth uint8
@@ -49,7 +51,7 @@ type rosterEntry struct {
 	Lineage
 }
 
-type endedCall struct{ id, trace string }
+type endedCall struct{ id, trace, task string }
 
 // pending reports whether the instance is idle, how many calls have ended, and whether
 // the output must be read before another call begins.
@@ -85,7 +87,7 @@ func (r *roster) end(id string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	entry := r.running[id]
-	r.ended = append(r.ended, endedCall{id, entry.Trace})
+	r.ended = append(r.ended, endedCall{id, entry.Trace, entry.Task})
 	if entry.calls > 1 {
 		entry.calls--
 		r.running[id] = entry
@@ -124,19 +126,19 @@ func (r *roster) has(id string) bool {
 	return ok
 }
 
-// find returns the trace of a call that may have unread output.
-func (r *roster) find(id string) (trace string, ok bool) {
+// find returns the trace and the task of a call that may have unread output.
+func (r *roster) find(id string) (_ Lineage, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if entry, ok := r.running[id]; ok {
-		return entry.Trace, true
+		return entry.Lineage, true
 	}
 	for _, call := range slices.Backward(r.ended) {
 		if call.id == id {
-			return call.trace, true
+			return Lineage{Trace: call.trace, Task: call.task}, true
 		}
 	}
-	return "", false
+	return Lineage{}, false
 }
 
 // lineage returns that of a running call. Any other id gets that of all calls that could apply, so a
@@ -155,6 +157,7 @@ func (r *roster) lineage(id string) Lineage {
 	owner := r.running[r.owner]
 	all.Trace = owner.Trace
 	if id == "" {
+		all.Task = owner.Task
 		all.Queue = owner.Queue
 		all.Group = owner.Group
 		all.RequestID = owner.RequestID

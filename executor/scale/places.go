@@ -45,6 +45,16 @@ func (p *Pool) Reserve(now time.Time, place *Place) bool {
 	return true
 }
 
+// Lend grants a place that waits in line, although none is free. It reports whether the place was waiting.
+func (p *Pool) Lend(now time.Time, place *Place) bool {
+	if place.inLine == nil {
+		return false
+	}
+	p.Release(place)
+	p.grant(now, place)
+	return true
+}
+
 // Release ends a place, and reports whether it was granted. It does nothing to a place that has ended.
 func (p *Pool) Release(place *Place) (granted bool) {
 	if place.inLine != nil {

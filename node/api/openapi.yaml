@@ -4258,7 +4258,7 @@ components:
           items: {type: string}
           type: array
         handler:
-          description: 'Function to call: module.function for python and lambda, file.export for nodejs.'
+          description: 'Function to call: module.function for python and lambda, file.export for nodejs; or tasks, or tasks:MODULE,MODULE, for the tasks that the code declares.'
           type: string
         health:
           description: Path that returns a status below 400 once a web server is ready, or none to ignore an image's HEALTHCHECK.
@@ -4371,6 +4371,13 @@ components:
         stream_output:
           description: For exec and wasm, send the output as the program writes it, with no limit on its size.
           type: boolean
+        task_defaults:
+          $ref: '#/components/schemas/TaskSettings'
+          description: '`task_defaults` holds for the tasks whose code does not say otherwise.'
+        tasks:
+          additionalProperties: {$ref: '#/components/schemas/TaskSettings'}
+          description: '`tasks` overrides what the code declares, by the task''s name.'
+          type: object
         temporary_databases:
           description: '`temporary_databases` has patterns of the database files that an instance may write, although they are lost with each instance.'
           items: {type: string}
@@ -4751,6 +4758,7 @@ components:
         last: {description: The rest describes the latest of the calls., format: date-time, type: string}
         outcome: {type: string}
         request_id: {type: string}
+        task: {description: '`task` is the one that was called, if the function has tasks.', type: string}
         took_ms: {type: number}
         version: {minimum: 0, type: integer}
       required: [app, function, version, failed, calls, last, request_id, took_ms]
@@ -5047,7 +5055,7 @@ components:
           items: {type: string}
           type: array
         handler:
-          description: 'Function to call: module.function for python and lambda, file.export for nodejs.'
+          description: 'Function to call: module.function for python and lambda, file.export for nodejs; or tasks, or tasks:MODULE,MODULE, for the tasks that the code declares.'
           type: string
         health:
           description: Path that returns a status below 400 once a web server is ready, or none to ignore an image's HEALTHCHECK.
@@ -5167,6 +5175,13 @@ components:
         stream_output:
           description: For exec and wasm, send the output as the program writes it, with no limit on its size.
           type: boolean
+        task_defaults:
+          $ref: '#/components/schemas/TaskSettings'
+          description: '`task_defaults` holds for the tasks whose code does not say otherwise.'
+        tasks:
+          additionalProperties: {$ref: '#/components/schemas/TaskSettings'}
+          description: '`tasks` overrides what the code declares, by the task''s name.'
+          type: object
         temporary_databases:
           description: '`temporary_databases` has patterns of the database files that an instance may write, although they are lost with each instance.'
           items: {type: string}
@@ -5191,6 +5206,10 @@ components:
           type: array
         scan: {$ref: '#/components/schemas/Scan'}
         spec: {$ref: '#/components/schemas/FunctionSpec'}
+        tasks:
+          additionalProperties: {$ref: '#/components/schemas/TaskSettings'}
+          description: '`tasks` has the version''s tasks by name, each with the settings that its code and `spec` give it.'
+          type: object
         version: {minimum: 0, type: integer}
         warnings:
           description: '`warnings` explains, for example, why some nodes cannot run the version.'
@@ -5544,6 +5563,7 @@ components:
           description: '`shares` divide the concurrency limit among nodes. Lists omit them.'
           items: {$ref: '#/components/schemas/Share'}
           type: array
+        tasks: {description: '`tasks` names the tasks of the live versions.', items: {type: string}, type: array}
         updated: {format: date-time, type: string}
         versions: {type: integer}
         waits_for:
@@ -5602,7 +5622,7 @@ components:
           type: string
         env: {additionalProperties: {type: string}, description: Environment variables., type: object}
         handler:
-          description: 'Function to call: module.function for python and lambda, file.export for nodejs.'
+          description: 'Function to call: module.function for python and lambda, file.export for nodejs; or tasks, or tasks:MODULE,MODULE, for the tasks that the code declares.'
           type: string
         health:
           description: Path that returns a status below 400 once a web server is ready, or none to ignore an image's HEALTHCHECK.
@@ -5715,6 +5735,13 @@ components:
         stream_output:
           description: For exec and wasm, send the output as the program writes it, with no limit on its size.
           type: boolean
+        task_defaults:
+          $ref: '#/components/schemas/TaskSettings'
+          description: '`task_defaults` holds for the tasks whose code does not say otherwise.'
+        tasks:
+          additionalProperties: {$ref: '#/components/schemas/TaskSettings'}
+          description: '`tasks` overrides what the code declares, by the task''s name.'
+          type: object
         temporary_databases:
           description: '`temporary_databases` has patterns of the database files that an instance may write, although they are lost with each instance.'
           items: {type: string}
@@ -5954,7 +5981,7 @@ components:
         env: {additionalProperties: {type: string}, description: Environment variables., type: object}
         fail_on: {description: '`fail_on` is as in DeployRequest.', type: string}
         handler:
-          description: 'Function to call: module.function for python and lambda, file.export for nodejs.'
+          description: 'Function to call: module.function for python and lambda, file.export for nodejs; or tasks, or tasks:MODULE,MODULE, for the tasks that the code declares.'
           type: string
         health:
           description: Path that returns a status below 400 once a web server is ready, or none to ignore an image's HEALTHCHECK.
@@ -6067,6 +6094,13 @@ components:
         stream_output:
           description: For exec and wasm, send the output as the program writes it, with no limit on its size.
           type: boolean
+        task_defaults:
+          $ref: '#/components/schemas/TaskSettings'
+          description: '`task_defaults` holds for the tasks whose code does not say otherwise.'
+        tasks:
+          additionalProperties: {$ref: '#/components/schemas/TaskSettings'}
+          description: '`tasks` overrides what the code declares, by the task''s name.'
+          type: object
         temporary_databases:
           description: '`temporary_databases` has patterns of the database files that an instance may write, although they are lost with each instance.'
           items: {type: string}
@@ -6375,6 +6409,7 @@ components:
         node: {type: string}
         request_id: {type: string}
         stream: {description: '`stream` is "stdout", "stderr" or "platform".', type: string}
+        task: {description: '`task` is the one that the call has run, if its function has tasks.', type: string}
         text: {type: string}
         time: {format: date-time, type: string}
         version: {minimum: 0, type: integer}
@@ -6679,6 +6714,9 @@ components:
           description: '`predecessors` lists the functions whose triggers would run beside the first ones of [AppSpec.Only]. If that function is one of them under a new name, plan again with [AppSpec.Replaces].'
           items: {$ref: '#/components/schemas/Predecessor'}
           type: array
+        provisional:
+          description: '`provisional` means that the plan lacks what depends on the tasks of its new versions. Plan again once those are staged.'
+          type: boolean
         records_flags:
           description: '`flags` has [DeployRequest.`flags`] of each function''s live version, if that is known. `records_flags` means that every node takes that field.'
           type: boolean
@@ -6711,7 +6749,7 @@ components:
           description: '`deletes` describes the data that the step deletes, which needs a confirmation.'
           type: string
         kind:
-          description: '`kind` is function, trigger, connection, domain, app, migration or a kind of source.'
+          description: '`kind` is function, task, trigger, connection, domain, app, migration or a kind of source.'
           type: string
         name: {type: string}
         overwrites:
@@ -6986,6 +7024,7 @@ components:
         status:
           description: '`method`, `path` and `status` are set for an HTTP request. `path` lacks the query.'
           type: integer
+        task: {description: '`task` is the one that was called, if the function has tasks.', type: string}
         took_ms: {type: number}
         usage: {$ref: '#/components/schemas/Usage'}
         version: {minimum: 0, type: integer}
@@ -7989,6 +8028,45 @@ components:
         items: {minimum: 0, type: integer}
       required: [items, bytes, indexes]
       type: object
+    TaskSettings:
+      description: TaskSettings holds settings of a task. A zero field sets nothing.
+      properties:
+        attempts:
+          description: Number of attempts before a call is dead-lettered; by default as for a trigger (at most 1000).
+          minimum: 0
+          type: integer
+        job: {description: 'Run each call in an instance of its own, for up to 24 hours.', type: boolean}
+        max_age_ms:
+          description: How long a call is retried after it was accepted (at most 365d).
+          minimum: 0
+          type: integer
+        max_backoff_ms: {description: Maximum delay before a retry (at most 24h)., minimum: 0, type: integer}
+        max_concurrency:
+          description: Maximum number of its submitted calls in progress across the cluster, and of each trigger's events (at most 1000000).
+          minimum: 0
+          type: integer
+        min_backoff_ms: {description: Minimum delay before a retry (at most 24h)., minimum: 0, type: integer}
+        per_group_max_concurrency:
+          description: Maximum number of calls in progress for each group (at most 1000000).
+          minimum: 0
+          type: integer
+        per_group_rate: {description: Maximum calls per second for each group (at most 1000000)., type: number}
+        priority:
+          description: '`priority` of the calls that state none, which also decides between the function''s tasks (high, normal, low).'
+          enum: [high, normal, low]
+          type: string
+        rate:
+          description: Maximum calls per second, in place of the function's rate (at most 1000000).
+          type: number
+        schedule:
+          description: When to run the task without arguments, as for a schedule trigger; none takes away the schedule in its code.
+          type: string
+        timeout_ms:
+          description: Maximum run time of a call; by default the function's, or 1h for a job (at most 24h).
+          minimum: 0
+          type: integer
+        zone: {description: 'Time zone of the schedule, such as Europe/Berlin.', type: string}
+      type: object
     TimelineEntry:
       description: TimelineEntry is an operation, one attempt of a step, a failed invocation, a pause or a resumption.
       properties:
@@ -8700,6 +8778,10 @@ components:
         created: {format: date-time, type: string}
         function: {type: string}
         spec: {$ref: '#/components/schemas/FunctionSpec'}
+        tasks:
+          additionalProperties: {$ref: '#/components/schemas/TaskSettings'}
+          description: '`tasks` has the version''s tasks by name, each with the settings that its code and `spec` give it.'
+          type: object
         version: {minimum: 0, type: integer}
       required: [app, function, version, created, spec]
       type: object

@@ -36,7 +36,7 @@ func ConfigOf(spec *wire.FunctionSpec) (*clusterpb.VersionConfig, error) {
 		cfg.Provisioned = append(cfg.Provisioned, provisionOf(p))
 	}
 	cfg.Artifacts = ArtifactsOf(spec.Artifacts)
-	return cfg, errors.Join(err, checkOtherRanges(cfg))
+	return cfg, errors.Join(err, readTasks(spec, cfg), checkOtherRanges(cfg))
 }
 
 // ArtifactsOf converts artifacts to their stored form.
@@ -57,6 +57,8 @@ func SpecOf(cfg *clusterpb.VersionConfig) wire.FunctionSpec {
 		KeyedHandlers: cfg.GetKeyedHandlers(), KeylessHandlers: cfg.GetKeylessHandlers(), TemporaryDatabases: cfg.GetTemporaryDatabases(), Publish: cfg.GetPublish(),
 	}
 	Function(cfg).CopyTo(&spec)
+	spec.TaskDefaults = TaskSettings(cfg.GetTaskDefaults())
+	spec.Tasks = TaskViews(cfg.GetTaskOverrides())
 	// These two behave differently once they are set, so an update must not set them.
 	if cfg.GetMemoryIsDefault() {
 		spec.MemoryBytes = 0

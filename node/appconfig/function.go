@@ -36,7 +36,7 @@ func Function(c *clusterpb.VersionConfig) setting.List {
 			Name: "base", Value: &c.Base, Validate: language.Check, Keywords: setting.Schema{"pattern": language.Syntax},
 			Help: "language and version that the function runs on, such as python3.13 (default from the project's files)",
 		},
-		{Name: "handler", Value: &c.Handler, Help: "function to call: module.function for python and lambda, file.export for nodejs"},
+		{Name: "handler", Value: &c.Handler, Help: "function to call: module.function for python and lambda, file.export for nodejs; or tasks, or tasks:MODULE,MODULE, for the tasks that the code declares"},
 		{Name: "command", Value: &c.Command, Help: "program and arguments to run, for " + runtimeinfo.Either(commandRuntimes)},
 		{Name: "entrypoint", Value: &c.Entrypoint, Help: "program and arguments that replace an image's ENTRYPOINT and CMD; command adds further arguments"},
 		{

@@ -24,6 +24,10 @@ package wire
 type FunctionSpec struct {
 ` + settingtest.GoFields(Function(new(clusterpb.VersionConfig))) + `// Provisioned keeps instances warm on a schedule.
 Provisioned []Provision ` + "`json:\"provisioned,omitempty\"`" + `
+// TaskDefaults holds for the tasks whose code does not say otherwise.
+TaskDefaults TaskSettings ` + "`json:\"task_defaults,omitzero\"`" + `
+// Tasks overrides what the code declares, by the task's name.
+Tasks map[string]TaskSettings ` + "`json:\"tasks,omitempty\"`" + `
 // Permissions lists what the function may do, such as "table/carts: [get, put]". If it is nil,
 // the function may use its own app.
 Permissions *[]string ` + "`json:\"permissions,omitzero\"`" + `
@@ -46,6 +50,10 @@ Publish []string ` + "`json:\"publish,omitempty\"`" + `
 // Artifacts holds the code, at most one artifact per platform.
 Artifacts []Artifact ` + "`json:\"artifacts\"`" + `
 }
+
+// TaskSettings holds settings of a task. A zero field sets nothing.
+type TaskSettings struct {
+` + settingtest.GoFields(Task(new(clusterpb.Task))) + `}
 
 // Limits caps an app's resource use. A zero field sets no limit, except that MaxStorageBytes
 // has a default. Budgets apply to calendar months in UTC.

@@ -134,19 +134,26 @@ func lossError(after *state.View, app state.AppName, files map[string]string) er
 		"save its data through the function, and then %s", function, files[function], remedy))
 }
 
-// databaseWarnings warns if nothing bounds a version's connections to a database. Servers that
-// accept thousands by default, such as Redis and MongoDB, need no warning.
+// databaseWarnings warns if a version may use up a database's connections. A function with tasks gets a proposal instead.
 func databaseWarnings(cfg *clusterpb.VersionConfig) []string {
-	if cfg.GetMaxConcurrency() > 0 {
+	database := unlimitedDatabase(cfg)
+	if database == "" || state.HasTasks(cfg) {
 		return nil
+	}
+	return []string{database + ", whose connections a spike or a slow query can use up; set maxConcurrency below the number that it accepts"}
+}
+
+// unlimitedDatabase returns a text such as "db:5432 looks like PostgreSQL" if a version may reach a database and has no maxConcurrency.
+func unlimitedDatabase(cfg *clusterpb.VersionConfig) string {
+	if cfg.GetMaxConcurrency() > 0 {
+		return ""
 	}
 	databases := map[string]string{"1433": "SQL Server", "1521": "Oracle", "3306": "MySQL", "5432": "PostgreSQL", "5433": "PostgreSQL", "6432": "PgBouncer"}
 	for _, entry := range cfg.GetNetwork() {
 		_, port, _ := net.SplitHostPort(entry) // an entry need not have a port
 		if name, ok := databases[port]; ok {
-			return []string{fmt.Sprintf("%s looks like %s, whose connections a spike or a slow query can use up; "+
-				"set maxConcurrency below the number that it accepts", entry, name)}
+			return entry + " looks like " + name
 		}
 	}
-	return nil
+	return ""
 }

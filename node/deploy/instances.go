@@ -34,6 +34,7 @@ type Instances struct {
 	proposal *query.Query[uint64, []wire.ProposedSetting]
 	advice   *query.Query[uint64, []string]
 	database *query.Query[uint64, string]
+	tasks    *query.Query[uint64, []byte]
 	progress *query.Query[state.FunctionKey, progressReply]
 	warm     *query.Query[startRequest, bool]
 	need     *query.Query[needRequest, int]
@@ -56,6 +57,7 @@ func NewInstances(cfg Config) *Instances {
 	s.proposal = query.New(cfg.Cluster, "StartProposal", query.Voter, query.Timeout, s.proposalHere)
 	s.advice = query.New(cfg.Cluster, "StartAdvice", query.Voter, query.Timeout, s.adviceHere)
 	s.database = query.New(cfg.Cluster, "StartDatabase", query.Voter, query.Timeout, s.databaseHere)
+	s.tasks = query.New(cfg.Cluster, "StartTasks", query.Voter, query.Timeout, s.tasksHere)
 	s.databases = query.New(cfg.Cluster, "LostDatabases", query.Member, searchTimeout, s.databasesHere)
 	s.progress = query.New(cfg.Cluster, "Preparations", query.Member, query.Timeout, s.progressHere)
 	s.warm = query.New(cfg.Cluster, "Warm", query.Voter, askTimeout, s.warmHere)

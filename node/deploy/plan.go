@@ -27,6 +27,8 @@ type Facts interface {
 	HasCode(*clusterpb.VersionConfig) bool
 	// Inspect describes the queues and streams whose names have a prefix.
 	Inspect(prefix string) (*eventspb.InspectResponse, error)
+	// Qualifier returns a qualifier that a waiting call in a queue has named and that [Pins], or "".
+	Qualifier(queue string) (string, error)
 	// Executions names a function's open executions, and the other versions whose open executions may call it.
 	Executions(state.FunctionKey) (open, callers string, err error)
 	// NewDomains returns the domains that a trigger needs, and that the caller may give to its app.
@@ -112,7 +114,7 @@ func PlanRelease(s Situation, spec *wire.AppSpec) (*Plan, error) {
 	p.replaced = p.replacedFunction(spec)
 	p.RecordsFlags = recordsFlags(s.View)
 	p.needSecrets(spec.Secrets...)
-	triggers := p.parseTriggers(spec)
+	triggers := p.parseTriggers(spec.Triggers)
 	p.connections(spec)
 	used := p.sources(spec, triggers)
 	for _, name := range slices.Sorted(maps.Keys(spec.Functions)) {
@@ -120,6 +122,14 @@ func PlanRelease(s Situation, spec *wire.AppSpec) (*Plan, error) {
 		KeepFunction(p.known, &in.FunctionSpec, p.Before.Function(p.app, state.FunctionName(name)))
 		p.function(name, in, spec.Force)
 		p.reportFlags(name)
+	}
+	p.Provisional = slices.ContainsFunc(p.Staged, func(d *clusterpb.Deploy) bool { return expectsTasks(d.GetConfig()) })
+	if schedules := p.taskSchedules(spec); len(schedules) > 0 {
+		maps.DeleteFunc(schedules, func(name string, _ wire.TriggerSpec) bool { _, own := spec.Triggers[name]; return own })
+		triggers = append(triggers, p.parseTriggers(schedules)...)
+		maps.Copy(schedules, spec.Triggers)
+		spec = new(*spec)
+		spec.Triggers = schedules
 	}
 	p.deployTriggers(spec, triggers)
 	switch {
@@ -130,6 +140,7 @@ func PlanRelease(s Situation, spec *wire.AppSpec) (*Plan, error) {
 	default:
 		p.findPredecessors(spec, triggers)
 	}
+	p.tasks()
 	// If the last release does not declare the job, its first run may have failed, so it runs even if nothing else changes.
 	undeclared := !slices.Contains(p.last.GetDeclared(), spec.Migration)
 	if spec.Migration != "" && (len(p.Steps) > 0 || undeclared) {
@@ -194,7 +205,7 @@ func (p *planner) verify() (*Plan, error) {
 	}
 	view := p.Before
 	op := proto.CloneOf(p.Commit)
-	for _, staged := range p.Staged {
+	for _, staged := range p.assumeTasks() {
 		next, result, err := view.Simulate(&clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: staged}})
 		if err != nil {
 			p.fail(explain(view, err, staged.GetConfig()))

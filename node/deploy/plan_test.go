@@ -46,6 +46,8 @@ func (s *shop) HasCode(cfg *clusterpb.VersionConfig) bool {
 	return !s.codeLost
 }
 
+func (s *shop) Qualifier(string) (string, error) { return "", nil }
+
 func (s *shop) NewDomains(t *clusterpb.Trigger) ([]string, error) {
 	return slices.DeleteFunc(slices.Clone(t.GetRoute().GetDomains()), func(name string) bool { return s.View().Domain(name) != nil }), nil
 }

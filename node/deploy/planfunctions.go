@@ -8,7 +8,6 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/node/appconfig"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -153,9 +152,11 @@ func (p *planner) unfinished(f *state.Function) string {
 		callers = fmt.Sprintf("function %s, which the open executions of %s may call", f.Name, callers)
 	}
 	parts := []string{open, callers}
-	// The queue outlives the function, so the plan must not promise to delete it.
-	if waiting, dead := p.count(events.Name(events.KindAsync, p.App, string(f.Name)), nil); waiting+dead > 0 {
-		parts = append(parts, fmt.Sprintf("the function that runs the calls in async/%s (%d waiting, %d dead), which stay as dead letters", f.Name, waiting, dead))
+	arriving := p.arriving()
+	for _, entry := range f.LiveEntries() {
+		if !p.Provisional && arriving[string(entry.Name())] == "" {
+			parts = append(parts, p.stranded(entry))
+		}
 	}
 	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), ", and ")
 }

@@ -12,15 +12,16 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-func (p *planner) parseTriggers(spec *wire.AppSpec) (triggers []*clusterpb.Trigger) {
-	for _, name := range slices.Sorted(maps.Keys(spec.Triggers)) {
-		in := spec.Triggers[name]
+func (p *planner) parseTriggers(specs map[string]wire.TriggerSpec) (triggers []*clusterpb.Trigger) {
+	for _, name := range slices.Sorted(maps.Keys(specs)) {
+		in := specs[name]
 		if t, err := trigger.Parse(p.App, name, in.Function, setting.StructOf(&in)); err != nil {
 			p.bad("trigger %s: %v", name, err)
 		} else {
@@ -35,7 +36,8 @@ func (p *planner) deployTriggers(spec *wire.AppSpec, wanted []*clusterpb.Trigger
 	var covered []*clusterpb.Trigger
 	for _, t := range p.Before.Triggers(p.app) {
 		_, listed := spec.Triggers[t.GetName()]
-		switch foreign := spec.Only != "" && t.GetFunction() != spec.Only && !p.replaces(t.GetFunction()); {
+		owner := p.ownerOf(t.GetFunction())
+		switch foreign := spec.Only != "" && owner != spec.Only && !p.replaces(owner); {
 		case foreign && listed:
 			p.bad("trigger %s/%s already belongs to function %s; choose another name", p.app, t.GetName(), trigger.Target(t))
 		case !foreign:
@@ -53,7 +55,8 @@ func (p *planner) deployTriggers(spec *wire.AppSpec, wanted []*clusterpb.Trigger
 		p.fail(CheckSchedule(namesake, wanted[i], p.now))
 	}
 	for _, t := range p.triggers(covered, wanted) {
-		if spec.Only != "" && !spec.Prune && !p.replaces(t.GetFunction()) {
+		goes := p.replaces(p.ownerOf(t.GetFunction())) || isTaskSchedule(t)
+		if spec.Only != "" && !spec.Prune && !goes {
 			stays := ""
 			if accessOf(t) == "public" {
 				stays = ", and stays public"
@@ -192,6 +195,11 @@ func (p *planner) verifyTriggers(op *clusterpb.CommitRelease) {
 		if !written && !slices.ContainsFunc(op.GetVersions(), moves) {
 			continue
 		}
+		if v, err := p.After.Resolve(p.app, state.FunctionName(t.GetFunction()), t.GetQualifier(), 0); err == nil && !written && !t.GetPaused() {
+			if err := v.CheckCallable(); err != nil {
+				p.bad("trigger %s: function %s: %v", t.GetName(), t.GetFunction(), err)
+			}
+		}
 		warnings := DurableWarnings(p.After, t)
 		if err := trigger.CheckDurable(p.After, t); err != nil {
 			p.bad("trigger %s: %v", t.GetName(), err)
@@ -296,12 +304,7 @@ func (p *planner) backlog(label, queue string, from *clusterpb.SourceRef) string
 func (p *planner) count(queue string, from *clusterpb.SourceRef) (waiting, dead uint64) {
 	found, err := p.facts.Inspect(queue)
 	p.unavailable = cmp.Or(p.unavailable, err)
-	for _, q := range found.GetQueues() {
-		if q.GetQueue() == queue {
-			waiting = q.GetReady() + q.GetDelayed() + q.GetLeased()
-			dead = q.GetDead()
-		}
-	}
+	waiting, dead = countIn(found, queue)
 	if from != nil {
 		found, err := p.facts.Inspect(events.Name(events.Kind(from.GetKind()), string(p.app), from.GetName()))
 		p.unavailable = cmp.Or(p.unavailable, err)
@@ -314,4 +317,13 @@ func (p *planner) count(queue string, from *clusterpb.SourceRef) (waiting, dead 
 		}
 	}
 	return waiting, dead
+}
+
+func countIn(found *eventspb.InspectResponse, queue string) (waiting, dead uint64) {
+	for _, q := range found.GetQueues() {
+		if q.GetQueue() == queue {
+			return q.GetReady() + q.GetDelayed() + q.GetLeased(), q.GetDead()
+		}
+	}
+	return 0, 0
 }

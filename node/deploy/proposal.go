@@ -82,12 +82,14 @@ type findings struct {
 	proposal []wire.ProposedSetting
 	advice   []string
 	database string
+	tasks    []byte
 }
 
 // keepFindings records those of a check. failed is nil if the instance has started.
 func (s *Instances) keepFindings(spec *executor.Spec, failed *executor.StartError) {
 	o := observed{startTimeout: spec.StartTimeout, command: spec.Handler}
 	var download, database string
+	var tasks []byte
 	if failed != nil {
 		o.stillBusy = failed.StillBusy
 		o.ports = failed.Ports
@@ -97,9 +99,10 @@ func (s *Instances) keepFindings(spec *executor.Spec, failed *executor.StartErro
 		o.cpu = started.CPU
 		download = started.Download
 		database = started.Database
+		tasks = s.Executor.Tasks(spec)
 	}
-	found := &findings{proposal: propose(o), advice: downloadAdvice(download), database: database}
-	if len(found.proposal)+len(found.advice) == 0 && database == "" {
+	found := &findings{proposal: propose(o), advice: downloadAdvice(download), database: database, tasks: tasks}
+	if len(found.proposal)+len(found.advice)+len(tasks) == 0 && database == "" {
 		s.findings.Delete(spec.Nonce)
 		return
 	}
@@ -135,4 +138,8 @@ func (s *Instances) adviceHere(_ context.Context, nonce uint64) ([]string, error
 
 func (s *Instances) databaseHere(_ context.Context, nonce uint64) (string, error) {
 	return s.findingsOf(nonce).database, nil
+}
+
+func (s *Instances) tasksHere(_ context.Context, nonce uint64) ([]byte, error) {
+	return s.findingsOf(nonce).tasks, nil
 }

@@ -23,7 +23,7 @@ func PlanRollback(s Situation, in wire.AppRollback) (*Plan, error) {
 	p := s.planner(only)
 	to := s.View.Release(s.App, number)
 	if number == 0 {
-		to = scope(only).previous(p.history)
+		to = p.scope(only).previous(p.history)
 	}
 	switch {
 	case only != "" && p.live(only) == nil:
@@ -42,7 +42,7 @@ func PlanRollback(s Situation, in wire.AppRollback) (*Plan, error) {
 	p.Restores = state.ReleaseNumber(to)
 	p.Required = to != p.last && p.last.GetRestores() != p.Restores // or the next rollback would come here again
 	p.Commit.Release = p.restoring(to)
-	to = scope(only).of(to)
+	to = p.scope(only).of(to)
 	for _, v := range to.GetVersions() {
 		if p.deletedSince(to, v.GetFunction()) {
 			p.warn("function %s has been deleted since release %s, so it and its triggers stay as they are", v.GetFunction(), to.GetName())
@@ -52,8 +52,13 @@ func PlanRollback(s Situation, in wire.AppRollback) (*Plan, error) {
 	}
 	p.keepData(to)
 	needed := p.restoreTriggers(to)
+	arriving := p.arriving()
 	for _, f := range p.Before.Functions(p.app) {
-		if only != "" || needed[string(f.Name)] || state.LiveIn(to, string(f.Name)) != nil {
+		if only != "" || state.LiveIn(to, string(f.Name)) != nil {
+			continue
+		} else if slices.ContainsFunc(f.LiveEntries(), func(entry *state.Version) bool { return arriving[string(entry.Name())] != "" }) {
+			p.removeFunction(f, p.unfinished(f)) // the release needs one of its names
+		} else if needed[string(f.Name)] {
 			continue
 		} else if backlog := p.unfinished(f); backlog != "" || len(p.Before.Pinned(f.Key())) == 0 {
 			p.warn("function %s stays, because removing it would lose %s", f.Name, cmp.Or(backlog, "its code"))
@@ -66,6 +71,7 @@ func PlanRollback(s Situation, in wire.AppRollback) (*Plan, error) {
 			p.bad("the rollback would delete %s; deploy the files of release %s instead", step.Deletes, to.GetName())
 		}
 	}
+	p.tasks()
 	if only == "" {
 		p.askAboutOwnDeploys(to)
 	}
@@ -120,7 +126,7 @@ func (p *planner) functionsOf(step wire.PlanStep, to *clusterpb.Release) (functi
 	case "trigger":
 		for _, t := range slices.Concat(to.GetTriggers(), p.Before.Triggers(p.app)) {
 			if t.GetName() == step.Name {
-				functions = append(functions, t.GetFunction())
+				functions = append(functions, p.ownerOf(t.GetFunction()))
 			}
 		}
 	}
@@ -132,7 +138,7 @@ func (p *planner) askAboutSkipped() {
 	var undone []string
 	skips := false
 	for i, r := range p.history {
-		left := func(later *clusterpb.Release) bool { return RestoresApp(later) && scope("").rolledBack(r, later) }
+		left := func(later *clusterpb.Release) bool { return RestoresApp(later) && p.scope("").rolledBack(r, later) }
 		switch {
 		case state.ReleaseNumber(r) <= p.Restores:
 		case len(r.GetWithdrawn()) > 0:
@@ -178,14 +184,14 @@ func (p *planner) restoreTriggers(to *clusterpb.Release) map[string]bool {
 	functions := map[string]bool{}
 	var present []*clusterpb.Trigger
 	for _, t := range p.Before.Triggers(p.app) {
-		if scope(p.Commit.GetFunction()).covers(t.GetFunction()) {
+		if p.scope(p.Commit.GetFunction()).covers(t.GetFunction()) {
 			present = append(present, t)
 		} else if needsName(t) {
 			p.bad("trigger %s now belongs to %s; deploy the earlier files with another name for it", t.GetName(), trigger.Target(t))
 		}
 	}
 	for _, t := range p.triggers(present, wanted) {
-		functions[t.GetFunction()] = true
+		functions[p.ownerOf(t.GetFunction())] = true
 		kept := proto.CloneOf(t)
 		step := wire.PlanStep{Action: "paused", Kind: "trigger", Name: t.GetName()}
 		if needsName(t) {

@@ -7,23 +7,41 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// scope is what a rollback may change: the function of that name with its triggers, or the whole app if it is empty.
-type scope string
+// scope is what a rollback may change: a function with its triggers and those of its tasks, or the whole app if function is empty.
+type scope struct {
+	function string
+	tasks    map[string]bool
+}
+
+func (p *planner) scope(function string) scope {
+	s := scope{function, map[string]bool{}}
+	if f := p.Before.Function(p.app, state.FunctionName(function)); f != nil {
+		for _, v := range f.Versions {
+			for _, task := range v.Tasks {
+				owner := p.Before.Owner(p.app, task.Name())
+				s.tasks[string(task.Name())] = owner == nil || owner == f
+			}
+		}
+	}
+	return s
+}
 
 // RestoresApp reports whether a release is the rollback of a whole app. That of one function names it in Withdrawn.
 func RestoresApp(r *clusterpb.Release) bool {
 	return r.GetRestores() != 0 && len(r.GetWithdrawn()) == 0
 }
 
-func (s scope) covers(function string) bool { return s == "" || string(s) == function }
+func (s scope) covers(name string) bool {
+	return s.function == "" || s.function == name || s.tasks[name]
+}
 
 // of returns the part of a release that s covers.
 func (s scope) of(r *clusterpb.Release) *clusterpb.Release {
-	if s == "" {
+	if s.function == "" {
 		return r
 	}
 	part := &clusterpb.Release{App: r.GetApp(), Name: r.GetName(), CreatedUnixMs: r.GetCreatedUnixMs()}
-	if v := state.LiveIn(r, string(s)); v != nil {
+	if v := state.LiveIn(r, s.function); v != nil {
 		part.Versions = append(part.Versions, v)
 	}
 	for _, t := range r.GetTriggers() {
@@ -38,7 +56,7 @@ func (s scope) of(r *clusterpb.Release) *clusterpb.Release {
 func (s scope) previous(history []*clusterpb.Release) *clusterpb.Release {
 	for i := 1; i < len(history); i++ {
 		r := history[i]
-		if s != "" && s.sameIn(r, history[0]) { // only other functions have changed since
+		if s.function != "" && s.sameIn(r, history[0]) { // only other functions have changed since
 			continue
 		}
 		left := func(later *clusterpb.Release) bool { return s.rolledBack(r, later) }
@@ -61,7 +79,7 @@ func (s scope) sameIn(r, later *clusterpb.Release) bool {
 		namesake := func(old *clusterpb.Trigger) bool { return old.GetName() == t.GetName() }
 		return state.DefinitionOf(t).GetPaused() && !slices.ContainsFunc(before, namesake)
 	})
-	return state.SameTraffic(state.LiveIn(r, string(s)), state.LiveIn(later, string(s))) && slices.EqualFunc(before, after, state.SameDefinition)
+	return state.SameTraffic(state.LiveIn(r, s.function), state.LiveIn(later, s.function)) && slices.EqualFunc(before, after, state.SameDefinition)
 }
 
 // rolledBack reports whether a later release has undone r within s. One that restores r stands for it from then on.

@@ -60,6 +60,9 @@ type Checked struct {
 	Proposal []wire.ProposedSetting
 	// Database is [executor.Started.Database].
 	Database string
+	// Tasks is [executor.Executor.Tasks], if Listed is set.
+	Tasks  []byte
+	Listed bool
 }
 
 // CheckStart starts an instance of a version on one of the able nodes. It prefers the node that will get the
@@ -74,9 +77,9 @@ func (s *Instances) CheckStart(ctx context.Context, view *state.View, ver *state
 		lines := append([]string{"nothing was deployed, because the new version " + result.failure}, result.advice...)
 		return none, &StartCheckError{strings.Join(lines, "\n"), result.proposal}
 	case result.failure != "":
-		return Checked{append(result.advice, "it started on another node, but "+result.failure), result.proposal, result.database}, nil
+		return Checked{append(result.advice, "it started on another node, but "+result.failure), result.proposal, result.database, result.tasks, result.listed}, nil
 	case result.started:
-		return Checked{result.advice, result.proposal, result.database}, nil
+		return Checked{result.advice, result.proposal, result.database, result.tasks, result.listed}, nil
 	case s.Cluster.Stopping(s.Cluster.ID()):
 		return none, plugins.ErrDraining // the client tries another node
 	case result.absent:
@@ -102,6 +105,8 @@ type startResult struct {
 	proposal []wire.ProposedSetting // of the last node that has tried
 	advice   []string               // likewise
 	database string                 // likewise
+	tasks    []byte                 // likewise, if listed is set
+	listed   bool
 }
 
 func (r startResult) broken() bool { return !r.started && r.failure != "" }
@@ -166,6 +171,9 @@ func (s *Instances) search(ctx context.Context, view *state.View, ver *state.Ver
 			result.proposal, _ = s.proposal.Ask(ctx, m.ID, ver.Nonce) // the check counts without it
 			result.advice, _ = s.advice.Ask(ctx, m.ID, ver.Nonce)
 			result.database, _ = s.database.Ask(ctx, m.ID, ver.Nonce) // an older node cannot tell
+			var unlisted error
+			result.tasks, unlisted = s.tasks.Ask(ctx, m.ID, ver.Nonce)
+			result.listed = unlisted == nil
 		}
 		switch {
 		case failure != "":

@@ -330,10 +330,14 @@ func (p *Path) Serve(ctx context.Context, _ state.NodeID, call *plugins.Call) (*
 		view = p.awaitLarge(ctx, view, key)
 		ver = view.Version(key)
 	}
+	if call.Task != "" {
+		ver = ver.Entry(state.FunctionName(call.Task))
+	}
 	if ver == nil {
 		return &plugins.Result{Load: new(capacity.Load)}, errNotHere
 	}
 	t := p.tables.find(view, ver)
+	call.Timeout = t.timeoutOf(call)
 	load := p.load(t)
 	if call.Attempt == prestartAttempt {
 		p.prestart(t)

@@ -20,7 +20,7 @@ import (
 
 // staysHere reports whether a call must run on this node.
 func staysHere(call *plugins.Call, ver *state.Version) bool {
-	return ver.Config.GetJob() || call.Delivery().Leased && !followsKey(call, ver)
+	return ver.IsJob() || call.Delivery().Leased && !followsKey(call, ver)
 }
 
 // followsKey reports whether affinity chooses the call's node.
@@ -32,7 +32,7 @@ func followsKey(call *plugins.Call, ver *state.Version) bool {
 func (r *run) leased(ctx context.Context) (*plugins.Result, error) {
 	here := scheduler.Decision{Node: r.path.cfg.Self, Local: true, Reason: scheduler.ReasonLeased}
 	resp, err := r.send(ctx, here)
-	if errors.Is(err, executor.ErrNoCapacity) && !r.target.version.Config.GetJob() && !r.abandoned(ctx) {
+	if errors.Is(err, executor.ErrNoCapacity) && !r.target.version.IsJob() && !r.abandoned(ctx) {
 		r.call.Wait = true // as in wait; the executor returns an event that gets no memory soon
 		resp, err = r.send(ctx, here)
 	}
@@ -97,17 +97,21 @@ func (p *Path) Reserve(call *plugins.Call) dispatch.Place {
 	if spec == nil {
 		return nil
 	}
-	if place := p.cfg.Local.Reserve(spec); place != nil {
-		return place
+	place := p.cfg.Local.Reserve(spec)
+	if place == nil {
+		return nil
 	}
-	return nil
+	if ver.Task != nil {
+		place.Borrow(ver.Task.GetName())
+	}
+	return place
 }
 
 // runsHere reports whether an event's call needs a place on this node. A call that only starts a durable execution needs no instance.
 func runsHere(call *plugins.Call, ver *state.Version) bool {
 	startsExecution := ver.Config.GetDurable() && !call.Replay
 	isSite := runtimeinfo.Of(ver.Config.GetRuntime()).Code == runtimeinfo.Site
-	return !startsExecution && !isSite && (ver.Config.GetJob() || !followsKey(call, ver))
+	return !startsExecution && !isSite && (ver.IsJob() || !followsKey(call, ver))
 }
 
 // Fetch implements [dispatch.Invoker].

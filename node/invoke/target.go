@@ -32,8 +32,9 @@ type target struct {
 	watchedTimeout time.Duration // see executor.Spec
 	start          time.Duration // estimated, or 0
 	idempotent     bool
-	// rate is the function's rate limit, usually nil.
-	rate *clusterpb.Rate
+	// rate is the rate limit, usually nil, and rated the task or function that has set it.
+	rate  *clusterpb.Rate
+	rated state.FunctionKey
 	// spec configures the version on this node. It is nil if the version may not run
 	// here.
 	spec *executor.Spec
@@ -42,14 +43,16 @@ type target struct {
 	// callShare is this node's share of the function's concurrency limit, if it has
 	// any.
 	callShare int
-	// counts holds the version's traffic counters.
-	counts *counters
+	// counts holds the version's traffic counters, and taskCounts those of its task, if it has one.
+	counts, taskCounts *counters
 }
 
 // table holds the targets of one view.
 type table struct {
 	view    *state.View
 	targets sync.Map // *state.Version → *target
+	// specs has those that the targets of tasks share, because a pool takes another pointer for a change.
+	specs sync.Map // executor.Key → *executor.Spec
 }
 
 // tables caches the table of the latest view. It is safe for concurrent use.
@@ -71,6 +74,11 @@ func (ts *tables) find(view *state.View, ver *state.Version) *target {
 	}
 	made := newTarget(view, ts.self, ver)
 	made.counts = ts.traffic.of(ver.Key)
+	if ver.Task != nil {
+		made.taskCounts = ts.traffic.ofTask(ver.Key, ver.Name())
+		spec, _ := t.specs.LoadOrStore(PoolOf(ver), made.spec)
+		made.spec = spec.(*executor.Spec)
+	}
 	found, _ := t.targets.LoadOrStore(ver, made)
 	return found.(*target)
 }
@@ -78,10 +86,13 @@ func (ts *tables) find(view *state.View, ver *state.Version) *target {
 func newTarget(view *state.View, self state.NodeID, ver *state.Version) *target {
 	t := &target{
 		version: ver, name: ver.Key.String(), assignment: AssignmentOf(view, ver),
-		timeout: ver.Timeout() + extension(ver), watchedTimeout: watchedTimeout(view, ver), idempotent: ver.Config.GetIdempotent() && !ver.Config.GetJob(),
+		timeout: ver.Timeout() + extension(ver), watchedTimeout: watchedTimeout(view, ver), idempotent: ver.Config.GetIdempotent() && !ver.IsJob(),
+	}
+	t.rate, t.rated = view.RateOf(ver)
+	if ver.Task != nil {
+		t.name = state.VersionKey{App: ver.Key.App, Function: ver.Name(), Number: ver.Key.Number}.String()
 	}
 	if f := view.Function(ver.Key.App, ver.Key.Function); f != nil {
-		t.rate = f.Rate()
 		t.start = assign.EstimateOf(view.Estimate(f.Key())).Start
 	}
 	if spec, ok := SpecOn(view, self, ver); ok {
@@ -95,12 +106,17 @@ func newTarget(view *state.View, self state.NodeID, ver *state.Version) *target 
 // SpecOn combines a version's configuration with a node's share. It reports false if
 // the node may not or cannot run the version.
 func SpecOn(view *state.View, node state.NodeID, ver *state.Version) (executor.Spec, bool) {
+	pool := PoolOf(ver)
+	if ver.Task != nil {
+		ver = view.Version(ver.Key)
+	}
 	share, _ := view.Share(ver.Key, node)
 	spec, able := BaseSpec(view, node, ver)
 	if !able || !view.Member(node).Runs(view, ver) {
 		return executor.Spec{}, false
 	}
 	limited := isCapped(view, ver)
+	ownMax := share.Max
 	if limited {
 		share = capped(share, view.Reservation(ver.Key.FunctionKey()).Of(node).Share, ver.Config)
 	}
@@ -112,7 +128,11 @@ func SpecOn(view *state.View, node state.NodeID, ver *state.Version) (executor.S
 	spec.Replaced = !spec.Live && passedOver(view, ver)
 	spec.Estimate = assign.EstimateOf(view.Estimate(ver.Key.FunctionKey()))
 	spec.Warm, spec.Spare = assign.WarmOn(view, ver, node)
-	if ver.Config.GetJob() {
+	if len(ver.Tasks) > 0 {
+		forTasks(&spec, ver, pool)
+		spec.Max = ownMax // a stalled function needs an instance beyond its share
+	}
+	if spec.Job {
 		spec.Queue = 0 // jobs wait in the broker, where any node can take them
 	}
 	return spec, true
@@ -127,9 +147,11 @@ func live(view *state.View, ver *state.Version) bool {
 	if f.Aliased(ver.Key.Number) {
 		return true
 	}
-	for t := range view.FunctionTriggers(f.Key()) {
-		if to, err := view.Resolve(ver.Key.App, ver.Key.Function, t.GetQualifier(), 0); err == nil && to.Key == ver.Key {
-			return true
+	for _, entry := range ver.Entries() {
+		for t := range view.FunctionTriggers(state.FunctionKey{App: f.App, Name: entry.Name()}) {
+			if to, err := view.Resolve(f.App, entry.Name(), t.GetQualifier(), 0); err == nil && to.Key == ver.Key {
+				return true
+			}
 		}
 	}
 	return false
@@ -222,7 +244,7 @@ func memoryOf(view *state.View, ver *state.Version) (memory, maxMemory int64) {
 // watchedTimeout returns a version's executor.Spec.WatchedTimeout.
 func watchedTimeout(view *state.View, ver *state.Version) time.Duration {
 	timeout := state.MapTimeout(view.App(ver.Key.App))
-	if !ver.Config.GetTimeoutIsDefault() || ver.Config.GetDurable() || timeout <= ver.Timeout() {
+	if !ver.TimeoutIsDefault() || ver.Config.GetDurable() || timeout <= ver.Timeout() {
 		return 0
 	}
 	return timeout
@@ -303,7 +325,7 @@ func (p *Path) ForgetDeleted() {
 		}
 	}
 	for key := range p.limits.rates.Range {
-		if p.cfg.View().StoredFunction(key.(rateKey).function) == nil {
+		if rated := key.(rateKey).function; p.cfg.View().Owner(rated.App, rated.Name) == nil {
 			p.limits.rates.Delete(key)
 		}
 	}
@@ -327,7 +349,7 @@ func (l *limits) allow(t *target, call *plugins.Call, nodes int) error {
 	if t.rate == nil || call.Delivery().Leased && !call.Delivery().Extra {
 		return nil
 	}
-	key := rateKey{t.version.Key.FunctionKey(), !call.Synchronous()}
+	key := rateKey{t.rated, !call.Synchronous()}
 	perSecond := t.rate.GetPerSecond()
 	burst := t.rate.GetBurst()
 	if key.events {

@@ -44,6 +44,8 @@ func (c *Counts) Add(o *Counts) {
 // VersionTraffic is the traffic of one version at one moment.
 type VersionTraffic struct {
 	Key state.VersionKey
+	// Task, if set, narrows the traffic to that task's. The entry without it covers all tasks.
+	Task state.FunctionName
 	Counts
 	// Times holds the latencies of Calls, measured at the entry node.
 	Times Histogram
@@ -71,14 +73,14 @@ func (v *VersionTraffic) Since(before *VersionTraffic) *VersionTraffic {
 // Traffic counts each version's calls on this node, without locking or allocating. It
 // is safe for concurrent use.
 type Traffic struct {
-	view    func() *state.View
-	metrics []trafficMetric
+	view                 func() *state.View
+	metrics, taskMetrics []trafficMetric
 	// outliers is the placer's method, and ejected describes its metric.
 	outliers func(now time.Time) []scheduler.Outlier
 	ejected  *prometheus.Desc
 
 	mu       sync.Mutex
-	versions map[state.VersionKey]*counters // guarded by mu
+	versions map[trafficKey]*counters // guarded by mu
 	// gone keeps the counts of deleted versions, because their function's metrics must
 	// not decrease.
 	gone   map[incarnation]*Counts // guarded by mu
@@ -86,14 +88,21 @@ type Traffic struct {
 	sample uint64                  // guarded by mu; grows with each Sample
 }
 
-// incarnation tells a function from a deleted one with its name.
+// trafficKey names a version, or one of its tasks.
+type trafficKey struct {
+	state.VersionKey
+	task state.FunctionName
+}
+
+// incarnation tells a function, or its task, from that of a deleted function with its name.
 type incarnation struct {
 	state.FunctionKey
+	task    state.FunctionName
 	created int64
 }
 
-func incarnationOf(view *state.View, key state.FunctionKey) incarnation {
-	return incarnation{key, view.FunctionCreated(key)}
+func incarnationOf(view *state.View, key state.FunctionKey, task state.FunctionName) incarnation {
+	return incarnation{key, task, view.FunctionCreated(key)}
 }
 
 // counters is the atomic form of Counts.
@@ -110,14 +119,18 @@ type counters struct {
 
 func newTraffic(view func() *state.View) *Traffic {
 	return &Traffic{
-		view: view, metrics: trafficMetrics(), versions: map[state.VersionKey]*counters{}, gone: map[incarnation]*Counts{}, limit: 64,
+		view: view, metrics: trafficMetrics(), taskMetrics: taskMetrics(), versions: map[trafficKey]*counters{}, gone: map[incarnation]*Counts{}, limit: 64,
 		ejected: prometheus.NewDesc("covey_invoke_ejected", "1 while this node sends a peer, or itself, only probes because the function fails only there.", []string{"function", "peer"}, nil),
 	}
 }
 
 // of returns a version's counters, creating them if needed. It runs once per version
 // and view.
-func (t *Traffic) of(key state.VersionKey) *counters {
+func (t *Traffic) of(key state.VersionKey) *counters { return t.ofTask(key, "") }
+
+// ofTask is like of, for one of the version's tasks.
+func (t *Traffic) ofTask(version state.VersionKey, task state.FunctionName) *counters {
+	key := trafficKey{version, task}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := t.versions[key]
@@ -126,7 +139,7 @@ func (t *Traffic) of(key state.VersionKey) *counters {
 			t.forgetLocked()
 			t.limit = max(64, 2*len(t.versions))
 		}
-		c = &counters{function: incarnationOf(t.view(), key.FunctionKey())}
+		c = &counters{function: incarnationOf(t.view(), key.FunctionKey(), task)}
 		t.versions[key] = c
 	}
 	return c
@@ -137,7 +150,7 @@ func (t *Traffic) of(key state.VersionKey) *counters {
 func (t *Traffic) forgetLocked() {
 	view := t.view()
 	for key, c := range t.versions {
-		if view.Version(key) != nil {
+		if view.Version(key.VersionKey) != nil {
 			continue
 		}
 		counts := c.read()
@@ -149,7 +162,9 @@ func (t *Traffic) forgetLocked() {
 		sum.Add(&counts)
 		delete(t.versions, key)
 	}
-	maps.DeleteFunc(t.gone, func(f incarnation, _ *Counts) bool { return f.created == 0 || f != incarnationOf(view, f.FunctionKey) })
+	maps.DeleteFunc(t.gone, func(f incarnation, _ *Counts) bool {
+		return f.created == 0 || f != incarnationOf(view, f.FunctionKey, f.task)
+	})
 }
 
 func (c *counters) read() Counts {
@@ -202,12 +217,12 @@ func (t *Traffic) Sample(since uint64) (versions []VersionTraffic, sample uint64
 		if c.changed <= since {
 			continue
 		}
-		v := VersionTraffic{Key: key, Counts: c.read()}
+		v := VersionTraffic{Key: key.VersionKey, Task: key.task, Counts: c.read()}
 		c.times.read(&v.Times)
 		versions = append(versions, v)
 	}
 	slices.SortFunc(versions, func(a, b VersionTraffic) int {
-		return cmp.Or(cmp.Compare(a.Key.App, b.Key.App), cmp.Compare(a.Key.Function, b.Key.Function), cmp.Compare(a.Key.Number, b.Key.Number))
+		return cmp.Or(cmp.Compare(a.Key.App, b.Key.App), cmp.Compare(a.Key.Function, b.Key.Function), cmp.Compare(a.Key.Number, b.Key.Number), cmp.Compare(a.Task, b.Task))
 	})
 	return versions, t.sample
 }
@@ -232,11 +247,21 @@ func trafficMetrics() []trafficMetric {
 	}
 }
 
+func taskMetrics() []trafficMetric {
+	metric := func(name, help string, value func(*Counts) uint64) trafficMetric {
+		return trafficMetric{prometheus.NewDesc("covey_invoke_task_"+name, help, []string{"function", "task"}, nil), value}
+	}
+	return []trafficMetric{
+		metric("calls_total", "The part of covey_invoke_calls_total that called a task.", func(c *Counts) uint64 { return c.Calls }),
+		metric("errors_total", "The part of covey_invoke_errors_total that called a task.", func(c *Counts) uint64 { return c.Errors }),
+	}
+}
+
 var _ prometheus.Collector = (*Traffic)(nil)
 
 // Describe sends the descriptions of all metrics.
 func (t *Traffic) Describe(ch chan<- *prometheus.Desc) {
-	for _, m := range t.metrics {
+	for _, m := range slices.Concat(t.metrics, t.taskMetrics) {
 		ch <- m.desc
 	}
 	ch <- t.ejected
@@ -246,8 +271,12 @@ func (t *Traffic) Describe(ch chan<- *prometheus.Desc) {
 // called here.
 func (t *Traffic) Collect(ch chan<- prometheus.Metric) {
 	for key, sum := range t.byFunction() {
-		for _, m := range t.metrics {
-			ch <- prometheus.MustNewConstMetric(m.desc, prometheus.CounterValue, float64(m.value(sum)), key.String())
+		metrics, labels := t.metrics, []string{key.FunctionKey().String()}
+		if key.task != "" {
+			metrics, labels = t.taskMetrics, append(labels, string(key.task))
+		}
+		for _, m := range metrics {
+			ch <- prometheus.MustNewConstMetric(m.desc, prometheus.CounterValue, float64(m.value(sum)), labels...)
 		}
 	}
 	seen := map[[2]string]bool{} // several versions may have the same outlier
@@ -270,24 +299,24 @@ func (t *Traffic) Outliers() []scheduler.Outlier {
 	return slices.DeleteFunc(t.outliers(time.Now()), func(o scheduler.Outlier) bool { return view.Version(o.Version) == nil })
 }
 
-// byFunction adds up the versions of each function, deleted ones included.
-func (t *Traffic) byFunction() map[state.FunctionKey]*Counts {
+// byFunction adds up the versions of each function and task, deleted ones included. Its keys have no number.
+func (t *Traffic) byFunction() map[trafficKey]*Counts {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.forgetLocked()
-	sums := make(map[state.FunctionKey]*Counts, len(t.gone))
-	for key, c := range t.gone {
-		sum := *c
-		sums[key.FunctionKey] = &sum
-	}
-	for key, c := range t.versions {
-		sum := sums[key.FunctionKey()]
-		if sum == nil {
-			sum = &Counts{}
-			sums[key.FunctionKey()] = sum
+	sums := make(map[trafficKey]*Counts, len(t.gone))
+	add := func(f incarnation, counts Counts) {
+		key := trafficKey{state.VersionKey{App: f.App, Function: f.Name}, f.task}
+		if sums[key] == nil {
+			sums[key] = &Counts{}
 		}
-		counts := c.read()
-		sum.Add(&counts)
+		sums[key].Add(&counts)
+	}
+	for f, c := range t.gone {
+		add(f, *c)
+	}
+	for _, c := range t.versions {
+		add(c.function, c.read())
 	}
 	return sums
 }

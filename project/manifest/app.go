@@ -178,7 +178,7 @@ func (p *parser) app(a *App, top *yaml.Node, dir, profile string) {
 	keys, _ := p.section(top, "", a.settings(), "defaults", "functions", "sources", "triggers", "connections")
 	defaults := cmp.Or(keys["defaults"], &yaml.Node{Kind: yaml.MappingNode})
 	p.mapping(defaults, "defaults", func(key, _ *yaml.Node) {
-		if slices.Contains([]string{"name", "app", "triggers", "sources", "public"}, key.Value) {
+		if slices.Contains([]string{"name", "app", "triggers", "sources", "public", "tasks"}, key.Value) {
 			p.bad(key, "defaults: functions cannot share %s", key.Value)
 		}
 	})
@@ -324,7 +324,9 @@ func (a *App) Spec() (wire.AppSpec, error) {
 	for _, f := range a.Functions {
 		own := Manifest{Domains: f.Domains, Triggers: map[string]wire.TriggerSpec{}}
 		for name, t := range f.Triggers {
-			t.Function = f.Name + t.Function
+			if task, _, _ := strings.Cut(t.Function, ":"); task == "" {
+				t.Function = f.Name + t.Function
+			}
 			own.Triggers[name] = t
 		}
 		for name, t := range a.Shared.Triggers { // a default route must not bypass these either

@@ -8,9 +8,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/node/appconfig"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/settingtest"
 	"github.com/covey-dev/covey/test/testenv"
@@ -19,6 +21,8 @@ import (
 const (
 	provisionedHelp = "Instances to keep warm: a number, or a list of windows for certain times of the week."
 	durableHelp     = "Runs every call as a durable execution, which can wait for days: true, or a mapping of settings."
+	defaultsHelp    = "Settings for the function's tasks, where their code does not say otherwise."
+	tasksHelp       = "Settings that override what the code declares, by the task's name. Each task may also have `triggers`."
 	triggersHelp    = "The function's triggers, by name. `covey deploy` creates them and any missing sources that they refer to."
 	permissionsHelp = "What the function may do, as lines of KIND/NAME: ACTIONS. Without the list, it may use all of its app's resources."
 	sourcesHelp     = "Settings of event sources, keyed by KIND/NAME. In a function's file, settings that you leave out stay unchanged. In an app's file, they are reset to their defaults."
@@ -168,8 +172,12 @@ func functionSchema() schema {
 			"description": triggersHelp, "type": "object", "propertyNames": schema{"pattern": "^" + sourceName},
 			"additionalProperties": objectSchema(append(trigger.AllSettings(), aliasSetting(nil)), schema{"oneOf": oneKind}),
 		},
-		"sources": schema{"description": sourcesHelp, "type": "object", "additionalProperties": false, "patternProperties": sources},
+		"sources":      schema{"description": sourcesHelp, "type": "object", "additionalProperties": false, "patternProperties": sources},
+		"taskDefaults": objectSchema(appconfig.Task(new(clusterpb.Task)), schema{"description": defaultsHelp}),
 	})
+	task := objectSchema(appconfig.Task(new(clusterpb.Task)), nil)
+	task["properties"].(schema)["triggers"] = schema{"$ref": "#/$defs/triggers"}
+	file["properties"].(schema)["tasks"] = schema{"description": tasksHelp, "type": "object", "additionalProperties": task}
 	return file
 }
 
@@ -224,6 +232,7 @@ func TestGeneratedReference(t *testing.T) {
 	b.WriteString("\n## profiles\n\n" + profilesHelp + "\n")
 	section("## Function", "These keys are at the top level of a function's file. Without `runtime`, Covey detects it from the files.", new(Manifest).Settings())
 	b.WriteString("\n## permissions\n\n" + permissionsHelp + " See [permissions](../guides/permissions.md).\n")
+	section("## taskDefaults and tasks", "`taskDefaults`: "+defaultsHelp+"\n`tasks`: "+tasksHelp+" See [tasks](../guides/tasks.md).", appconfig.Task(new(clusterpb.Task)))
 	section("## durable", durableHelp+" See [durable functions](../guides/durable-functions.md).", new(Manifest).durableSettings())
 	section("## provisioned", provisionedHelp, windowSettings(new(wire.Provision)))
 

@@ -52,7 +52,7 @@ type Manifest struct {
 
 	// Triggers are keyed by name, and Sources by KIND/NAME. Triggers include their defaults.
 	// A trigger's Function is empty or ":QUALIFIER", because the name can come from the
-	// command line.
+	// command line. That of a task's trigger is complete.
 	Triggers map[string]wire.TriggerSpec
 	Sources  map[string]Source
 }

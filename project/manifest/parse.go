@@ -138,7 +138,7 @@ func follow(n *yaml.Node) *yaml.Node {
 // function reads a function. what names it, or is empty at the top level of a file.
 func (p *parser) function(n *yaml.Node, what string) *Manifest {
 	p.m = new(Manifest)
-	top, _ := p.section(n, what, p.m.Settings(), "durable", "permissions", "provisioned", "triggers", "sources")
+	top, _ := p.section(n, what, p.m.Settings(), "durable", "permissions", "provisioned", "triggers", "sources", "taskDefaults", "tasks")
 	if err := p.m.check(); err != nil {
 		p.bad(n, "%v", err)
 	}
@@ -157,6 +157,13 @@ func (p *parser) function(n *yaml.Node, what string) *Manifest {
 	if n := top["triggers"]; n != nil {
 		p.m.Triggers = map[string]wire.TriggerSpec{}
 		p.mapping(n, "triggers", func(key, value *yaml.Node) { p.trigger(key, value, nil) })
+	}
+	if n := top["taskDefaults"]; n != nil {
+		p.m.TaskDefaults, _ = p.taskSettings(n, "taskDefaults")
+	}
+	if n := top["tasks"]; n != nil {
+		p.m.Tasks = map[string]wire.TaskSettings{}
+		p.mapping(n, "tasks", p.task)
 	}
 	if n := top["sources"]; n != nil {
 		p.m.Sources = map[string]Source{}

@@ -44,6 +44,11 @@ func (r *Release) selectCluster(line string) string {
 // It returns "" for a function that only takes events.
 func (r *Release) callOf(function string, domains []wire.Domain) string {
 	invoke := "covey invoke " + r.App + "/" + function
+	if version := r.Staged[function]; version != nil && len(version.Tasks) > 0 {
+		invoke = "covey invoke " + r.App + "/" + slices.Min(slices.Collect(maps.Keys(version.Tasks)))
+	} else if r.code[function].tasks {
+		return ""
+	}
 	node := r.Client.Addresses()[0]
 	if version := r.Staged[function]; r.KeepLive && version != nil {
 		return fmt.Sprintf("%s:%d -d '{}'", invoke, version.Number)

@@ -70,6 +70,7 @@ func (e *episode) random(stream int) *rand.Rand {
 	return rand.New(rand.NewPCG(e.run.seed, uint64(e.number+1)<<32|uint64(stream)))
 }
 
+func (e *episode) callee() string            { return modelCallees[e.number%len(modelCallees)] }
 func (e *episode) name(suffix any) string    { return fmt.Sprintf("e%d-%v", e.number, suffix) }
 func (e *episode) group(r *rand.Rand) string { return e.name(anyOf(r, "g", "g", "h")) }
 
@@ -284,11 +285,11 @@ func (e *episode) submit(r *rand.Rand, request int) {
 	answers := map[string]wire.Accepted{}
 	if call := in.Calls[0]; len(ids) == 1 && same.IntN(4) > 0 {
 		var out wire.Accepted
-		record, found = e.send(r, http.MethodPost, "functions/"+modelFunction+"/invocations", headersOf(call), order, &out)
+		record, found = e.send(r, http.MethodPost, "functions/"+e.callee()+"/invocations", headersOf(call), order, &out)
 		answers[call.ID] = out
 	} else {
 		var out wire.Submitted
-		record, found = e.send(r, http.MethodPost, "functions/"+modelFunction+"/submissions", nil, in, &out)
+		record, found = e.send(r, http.MethodPost, "functions/"+e.callee()+"/submissions", nil, in, &out)
 		for _, call := range in.Calls {
 			answers[call.ID] = wire.Accepted{ID: call.ID}
 		}

@@ -25,7 +25,6 @@ import (
 )
 
 const (
-	modelFunction = "model"
 	// An episode starts every episodeInterval, unless maxEpisodes are in progress.
 	episodeInterval, maxEpisodes = 250 * time.Millisecond, 32
 	// calmEpisodes start before each fault. Only an episode that meets no fault gets the model's strictest rules.
@@ -34,7 +33,7 @@ const (
 	longFreeze = 23 * time.Second
 )
 
-// TestCallsObeyTheModel kills the leader, and then freezes a node until its leases have expired.
+// TestCallsObeyTheModel kills the leader, and then freezes a node until its leases have expired. Meanwhile deploys move tasks between functions.
 func TestCallsObeyTheModel(t *testing.T) {
 	t.Parallel()
 	runModel(t, func(m *modelRun, r *rand.Rand) {
@@ -56,7 +55,7 @@ func TestSoakCallsObeyTheModel(t *testing.T) {
 }
 
 // modelRun plays episodes on three nodes. An episode is a few calls with groups and keys of their own, so
-// that the model can check it alone. All episodes share one function and its queue.
+// that the model can check it alone. Each calls one of modelCallees.
 type modelRun struct {
 	*cluster
 	seed uint64
@@ -67,6 +66,8 @@ type modelRun struct {
 	counter atomic.Int64
 	// down is the node that is dead or frozen.
 	down atomic.Pointer[node]
+	// layouts has the two releases between which the tasks move.
+	layouts [2]wire.AppSpec
 	// outages belongs to the test's goroutine.
 	outages []outage
 
@@ -91,17 +92,16 @@ func runModel(t *testing.T, faults func(*modelRun, *rand.Rand)) {
 	stopListening := m.listen()
 	defer stopListening()
 	check(t, m.client().PutNetworkRules(t.Context(), wire.NetworkRules{Private: []string{m.handlers}}))
-	m.deploy(modelFunction, wire.FunctionSpec{MemoryBytes: 64 << 20, Concurrency: 64, TimeoutMS: 120_000, MinInstances: 3, Network: []string{"internet", m.handlers}})
-	_, err := m.client().PutTrigger(t.Context(), "default", modelFunction, wire.TriggerSpec{
-		Function: modelFunction, Async: true, Attempts: callmodel.Attempts, MinBackoffMS: 50, MaxBackoffMS: 300, Adaptive: new(false), MaxConcurrency: 128,
-	}, 0)
-	check(t, err)
+	m.deployCallees()
 	m.awaitHealthy(3, formTime)
 
+	stopMoving := m.moveTasks()
+	defer stopMoving()
 	stopPlaying := m.play()
 	defer stopPlaying()
 	faults(m, rand.New(rand.NewPCG(m.seed, 0)))
 	stopPlaying()
+	stopMoving()
 	stopListening()
 	m.judge()
 }

@@ -53,7 +53,7 @@ func build() (dir string, err error) {
 	if dir, err = os.MkdirTemp("", "covey-e2e-"); err != nil {
 		return "", err
 	}
-	if err := testenv.Build(dir, "cmd/covey", "test/e2e/ledger/function", "test/e2e/testdata/greedy", "test/e2e/testdata/webapp", "test/e2e/testdata/siblings", "plugins/examples/echo", "plugins/examples/hello", "test/fixtures/conformance", "test/fixtures/durable", "plugins/examples/grpc-plugin"); err != nil {
+	if err := testenv.Build(dir, "cmd/covey", "test/e2e/ledger/function", "test/e2e/ledger/taskworker", "test/e2e/testdata/greedy", "test/e2e/testdata/webapp", "test/e2e/testdata/siblings", "plugins/examples/echo", "plugins/examples/hello", "test/fixtures/conformance", "test/fixtures/durable", "plugins/examples/grpc-plugin"); err != nil {
 		return "", errors.Join(err, os.RemoveAll(dir))
 	}
 	return dir, nil

@@ -17,15 +17,7 @@ import (
 // [APP/]NAME. It skips the start check, so that a test sees only the instances that it causes.
 func Deploy(t testing.TB, c *client.Client, name, program string, spec wire.FunctionSpec) *wire.Version {
 	t.Helper()
-	info, err := os.Stat(program)
-	if err != nil {
-		t.Fatal(err)
-	}
-	up, err := c.Upload(t.Context(), func() (io.ReadCloser, error) { return os.Open(program) }, info.Size())
-	if err != nil {
-		t.Fatalf("upload %s: %v", program, err)
-	}
-	spec.Artifacts = []wire.Artifact{{OS: runtime.GOOS, Arch: runtime.GOARCH, Digest: up.Digest, Size: uint64(up.Size)}}
+	spec.Artifacts = Upload(t, c, program)
 	app := "default"
 	if before, after, ok := strings.Cut(name, "/"); ok {
 		app = before
@@ -54,4 +46,18 @@ func AwaitCode(t testing.TB, v *wire.Version, dataDirs ...string) {
 		}
 		return nil
 	})
+}
+
+// Upload stores a program, and returns it as the artifacts of a version.
+func Upload(t testing.TB, c *client.Client, program string) []wire.Artifact {
+	t.Helper()
+	info, err := os.Stat(program)
+	if err != nil {
+		t.Fatal(err)
+	}
+	up, err := c.Upload(t.Context(), func() (io.ReadCloser, error) { return os.Open(program) }, info.Size())
+	if err != nil {
+		t.Fatalf("upload %s: %v", program, err)
+	}
+	return []wire.Artifact{{OS: runtime.GOOS, Arch: runtime.GOARCH, Digest: up.Digest, Size: uint64(up.Size)}}
 }

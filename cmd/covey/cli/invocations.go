@@ -362,7 +362,7 @@ func (s *session) listGroups(ctx context.Context, c *client.Client, query wire.H
 	t := newTable("FUNCTION", "CALLS", "LATEST", "REQUEST ID", "TOOK", "ERROR")
 	for _, g := range groups {
 		line, _, _ := strings.Cut(g.Error, "\n")
-		t.row(fmt.Sprintf("%s/%s:%d", g.App, g.Function, g.Version), g.Calls, g.Last, g.RequestID, estimate(g.Took), fmt.Sprintf("%.160s", line))
+		t.row(fmt.Sprintf("%s/%s:%d", g.App, cmp.Or(g.Task, g.Function), g.Version), g.Calls, g.Last, g.RequestID, estimate(g.Took), fmt.Sprintf("%.160s", line))
 	}
 	return s.printTable(t, groups)
 }

@@ -126,7 +126,7 @@ func (g invocationCommands) invoke(cmd *cobra.Command, in *invokeFlags, target s
 		return g.invokeAsync(ctx, c, call, in)
 	}
 	if in.wait || in.options != (client.AsyncOptions{}) {
-		if f, err := c.Function(ctx, app, name); err == nil && f.Current != nil && f.Current.Spec.Job {
+		if f, err := c.Function(ctx, app, name); err == nil && f.Current.IsJob(name) {
 			return g.invokeAsync(ctx, c, call, in)
 		}
 		return usagef("--wait, --delay, --group, --priority, --order-key, --replace and --idempotency-key require --async")

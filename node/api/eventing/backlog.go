@@ -284,7 +284,7 @@ func ownedQueue(view *state.View, app state.AppName, kind events.Kind, name stri
 			return events.TriggerQueue(t)
 		}
 	default:
-		if view.Function(app, state.FunctionName(name)) != nil {
+		if view.Owner(app, state.FunctionName(name)) != nil {
 			return events.Name(kind, string(app), name)
 		}
 	}

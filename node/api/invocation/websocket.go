@@ -251,7 +251,7 @@ func (ws *webSocket) invoke(ctx context.Context, call *plugins.Call, parse func(
 		if err != nil {
 			status = rest.FailureOf(err).Status
 		}
-		if ws.s.Control.View().Function(state.AppName(call.App), state.FunctionName(call.Function)) != nil { // or its series would return
+		if ws.s.Control.View().Owner(state.AppName(call.App), state.FunctionName(call.Function)) != nil { // or its series would return
 			ws.s.Metrics.invoked(call.App, call.Function, status, time.Since(begin))
 		}
 	}()

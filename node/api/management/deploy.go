@@ -138,6 +138,7 @@ func (s *Functions) createVersion(c *rest.Request, view *state.View, in *wire.De
 	out.Function = name
 	out.Created = s.Clock.Now().UTC()
 	out.Spec = appconfig.SpecOf(cfg)
+	out.Tasks = appconfig.TaskViews(state.TasksOf(cfg))
 	out.Changes = changes
 	out.Warnings = append(out.Warnings, warnings...)
 	return c.Reply(http.StatusCreated, out)

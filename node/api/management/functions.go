@@ -185,11 +185,14 @@ func (s *Functions) listFunctions(c *rest.Request) error {
 	return c.Reply(http.StatusOK, out)
 }
 
-// findFunction returns the function in the request's path.
+// findFunction returns the function in the request's path. For reading, the name of one of its tasks will do.
 func findFunction(c *rest.Request) (*state.Function, error) {
-	f := c.View().Function(rest.AppOf(c.R), state.FunctionName(c.R.PathValue("name")))
+	name := state.FunctionName(c.R.PathValue("name"))
+	f := c.View().Owner(rest.AppOf(c.R), name)
 	if f == nil {
-		return nil, rest.NotFound("there is no function " + string(rest.AppOf(c.R)) + "/" + c.R.PathValue("name"))
+		return nil, rest.NotFound("there is no function " + string(rest.AppOf(c.R)) + "/" + string(name))
+	} else if f.Name != name && c.R.Method != http.MethodGet {
+		return nil, rest.BadRequest(fmt.Sprintf("%s is a task, and its versions are those of function %s; name that", name, f.Name))
 	}
 	return f, nil
 }

@@ -7,6 +7,8 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/async"
 	"github.com/covey-dev/covey/events/durable"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/node/api/rest"
@@ -47,6 +49,24 @@ func (f facts) Inspect(prefix string) (*eventspb.InspectResponse, error) {
 		return new(eventspb.InspectResponse), nil
 	}
 	return f.s.Triggers.Events.Inspect(f.c.R.Context(), prefix)
+}
+
+func (f facts) Qualifier(queue string) (string, error) {
+	req := &eventspb.BrowseRequest{Queue: queue, Brief: true, Max: async.MaxList}
+	for more := f.s.Triggers.Events != nil; more; {
+		page, err := f.s.Triggers.Events.Browse(f.c.R.Context(), req)
+		if err != nil {
+			return "", err
+		}
+		for _, m := range page.GetMessages() {
+			req.After = m.GetSeq()
+			if qualifier := m.GetMessage().GetAttributes()[events.AttrQualifier]; deploy.Pins(qualifier) {
+				return qualifier, nil
+			}
+		}
+		more = page.GetMore()
+	}
+	return "", nil
 }
 
 func (f facts) Executions(key state.FunctionKey) (open, callers string, err error) {

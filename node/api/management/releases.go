@@ -305,7 +305,8 @@ func (s *Releases) follow(c *rest.Request, p *deploy.Plan, index uint64) {
 		}
 	}
 	for _, step := range p.Steps {
-		if step.Kind == "function" && step.Action == "removed" {
+		taken := p.After.Owner(rest.AppOf(c.R), state.FunctionName(step.Name)) != nil // by a task
+		if step.Kind == "function" && step.Action == "removed" && !taken {
 			if warning := orphanedCalls(ctx, s.Triggers.Events, state.FunctionKey{App: rest.AppOf(c.R), Name: state.FunctionName(step.Name)}); warning != "" {
 				p.Warnings = append(p.Warnings, warning)
 			}

@@ -28,6 +28,7 @@ type Broker interface {
 	Get(ctx context.Context, keyspace, key string) (*eventspb.Item, error)
 	Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error)
 	Inspect(ctx context.Context, prefix string) (*eventspb.InspectResponse, error)
+	Browse(ctx context.Context, req *eventspb.BrowseRequest) (*eventspb.BrowseResponse, error)
 }
 
 // Triggers serves the definitions of event sources and triggers.
@@ -109,7 +110,10 @@ func (s *Triggers) listTriggers(c *rest.Request) error {
 	defer cancel()
 	out := wire.List[wire.Trigger]{Items: []wire.Trigger{}}
 	for _, t := range view.Triggers(state.AppName(c.R.PathValue("app"))) {
-		if c.Caller.Sees(state.AppName(t.GetApp())) && (function == "" || function == t.GetFunction()) {
+		owner := view.Owner(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()))
+		ofItsTask := owner != nil && string(owner.Name) == function
+		named := function == "" || function == t.GetFunction() || ofItsTask
+		if c.Caller.Sees(state.AppName(t.GetApp())) && named {
 			item := triggerView(t, s.Clock.Now())
 			if t.GetSchedule() != nil && s.Events != nil {
 				item.Last, _ = cron.LastRun(ctx, s.Events.Get, t) // omitted if unknown

@@ -1,6 +1,7 @@
 package rest
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -36,8 +37,9 @@ func (c *Request) RefuseUnconfirmed(risk string) error {
 	return &unconfirmedError{risk: risk}
 }
 
-// keepDatabases refuses a command that would stop an instance with a database file. No confirmation overrides that, only a waiver.
-func (c *Request) keepDatabases(cmd *clusterpb.Command) error {
+// checkLosses refuses a command that would stop an instance with a database file. No confirmation overrides that, only a waiver.
+// It asks for a confirmation if the command would take their task from waiting calls.
+func (c *Request) checkLosses(cmd *clusterpb.Command) error {
 	if !deploy.MayStopInstances(cmd) {
 		return nil
 	}
@@ -45,10 +47,15 @@ func (c *Request) keepDatabases(cmd *clusterpb.Command) error {
 	if err != nil {
 		return err
 	}
-	if after, _, refused := before.Simulate(cmd); refused == nil { // otherwise the state refuses it too, or it is a retry
-		return c.router.KeepDatabases(c.R.Context(), before, after, AppOf(c.R))
+	after, _, refused := before.Simulate(cmd)
+	if refused != nil { // the state refuses it too, or it is a retry
+		return nil
 	}
-	return nil
+	if err := c.router.KeepDatabases(c.R.Context(), before, after, AppOf(c.R)); err != nil || cmd.GetCommitRelease() != nil { // a plan has asked
+		return err
+	}
+	risk, err := c.router.StrandedCalls(c.R.Context(), before, after, AppOf(c.R))
+	return cmp.Or(err, c.RefuseUnconfirmed(risk))
 }
 
 // checkRisks refuses a command that would open a guarded route or delete data, unless the client has confirmed that.

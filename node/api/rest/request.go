@@ -190,7 +190,7 @@ func (c *Request) Propose(cmd *clusterpb.Command) (*clusterpb.Result, error) {
 		return nil, BadRequest("a name or a value cannot be stored: " + err.Error())
 	}
 	cmd.Id = fmt.Sprintf("%.47s/%.8x", c.ID, sha256.Sum256(append(content, c.ID...))) // at most 64 bytes
-	if err := c.keepDatabases(cmd); err != nil {
+	if err := c.checkLosses(cmd); err != nil {
 		return nil, err
 	}
 	judged, err := c.checkRisks(cmd)

@@ -81,7 +81,7 @@ func apply(call *dispatch.Submission, o wire.CallOptions) error {
 	if o.Group != "" || o.NoGroup {
 		call.Group = o.Group
 	}
-	call.Priority = events.PriorityName(events.ParsePriority(o.Priority))
+	call.Priority = o.Priority // an explicit "normal" overrides the priority of a task
 	call.OrderKey = o.OrderKey
 	call.Dedup = o.Dedup
 	call.Replace = o.Replace

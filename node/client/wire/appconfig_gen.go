@@ -15,7 +15,7 @@ type FunctionSpec struct {
 	Runtime string `json:"runtime,omitempty"`
 	// Language and version that the function runs on, such as python3.13 (default from the project's files).
 	Base string `json:"base,omitempty"`
-	// Function to call: module.function for python and lambda, file.export for nodejs.
+	// Function to call: module.function for python and lambda, file.export for nodejs; or tasks, or tasks:MODULE,MODULE, for the tasks that the code declares.
 	Handler string `json:"handler,omitempty"`
 	// Program and arguments to run, for http, exec, wasm or plugin.
 	Command string `json:"command,omitempty"`
@@ -87,6 +87,10 @@ type FunctionSpec struct {
 	Affinity string `json:"affinity,omitempty"`
 	// Provisioned keeps instances warm on a schedule.
 	Provisioned []Provision `json:"provisioned,omitempty"`
+	// TaskDefaults holds for the tasks whose code does not say otherwise.
+	TaskDefaults TaskSettings `json:"task_defaults,omitzero"`
+	// Tasks overrides what the code declares, by the task's name.
+	Tasks map[string]TaskSettings `json:"tasks,omitempty"`
 	// Permissions lists what the function may do, such as "table/carts: [get, put]". If it is nil,
 	// the function may use its own app.
 	Permissions *[]string `json:"permissions,omitzero"`
@@ -108,6 +112,36 @@ type FunctionSpec struct {
 	Publish []string `json:"publish,omitempty"`
 	// Artifacts holds the code, at most one artifact per platform.
 	Artifacts []Artifact `json:"artifacts"`
+}
+
+// TaskSettings holds settings of a task. A zero field sets nothing.
+type TaskSettings struct {
+	// Maximum run time of a call; by default the function's, or 1h for a job (at most 24h).
+	TimeoutMS uint64 `json:"timeout_ms,omitempty"`
+	// Number of attempts before a call is dead-lettered; by default as for a trigger (at most 1000).
+	Attempts uint32 `json:"attempts,omitempty"`
+	// Minimum delay before a retry (at most 24h).
+	MinBackoffMS uint64 `json:"min_backoff_ms,omitempty"`
+	// Maximum delay before a retry (at most 24h).
+	MaxBackoffMS uint64 `json:"max_backoff_ms,omitempty"`
+	// How long a call is retried after it was accepted (at most 365d).
+	MaxAgeMS uint64 `json:"max_age_ms,omitempty"`
+	// Maximum calls per second, in place of the function's rate (at most 1000000).
+	Rate float64 `json:"rate,omitempty"`
+	// Maximum number of its submitted calls in progress across the cluster, and of each trigger's events (at most 1000000).
+	MaxConcurrency uint32 `json:"max_concurrency,omitempty"`
+	// Maximum number of calls in progress for each group (at most 1000000).
+	PerGroupMaxConcurrency uint32 `json:"per_group_max_concurrency,omitempty"`
+	// Maximum calls per second for each group (at most 1000000).
+	PerGroupRate float64 `json:"per_group_rate,omitempty"`
+	// Priority of the calls that state none, which also decides between the function's tasks (high, normal, low).
+	Priority string `json:"priority,omitempty" enum:"high,normal,low"`
+	// Run each call in an instance of its own, for up to 24 hours.
+	Job *bool `json:"job,omitempty"`
+	// When to run the task without arguments, as for a schedule trigger; none takes away the schedule in its code.
+	Schedule string `json:"schedule,omitempty"`
+	// Time zone of the schedule, such as Europe/Berlin.
+	Zone string `json:"zone,omitempty"`
 }
 
 // Limits caps an app's resource use. A zero field sets no limit, except that MaxStorageBytes

@@ -2,6 +2,7 @@ package wire
 
 import (
 	"cmp"
+	"slices"
 	"time"
 )
 
@@ -148,6 +149,8 @@ type Version struct {
 	Created  time.Time    `json:"created"`
 	Aliases  []string     `json:"aliases,omitempty"`
 	Spec     FunctionSpec `json:"spec"`
+	// Tasks has the version's tasks by name, each with the settings that its code and Spec give it.
+	Tasks map[string]TaskSettings `json:"tasks,omitempty"`
 }
 
 // Deployed is the response to [DeployRequest].
@@ -208,6 +211,8 @@ type Function struct {
 	Runtime string `json:"runtime,omitempty"`
 	// Data is [FunctionSpec.Data] of the live version.
 	Data []string `json:"data,omitempty"`
+	// Tasks names the tasks of the live versions.
+	Tasks []string `json:"tasks,omitempty"`
 	// Current is the version that unqualified calls run. Lists omit it.
 	Current *Version `json:"current,omitempty"`
 	// WaitsFor is set while no node that the current version selects is up, as in "a node with pool=rented". Lists omit it.
@@ -278,4 +283,21 @@ type Preparation struct {
 type Upload struct {
 	Digest string `json:"digest"`
 	Size   int64  `json:"size"`
+}
+
+// IsJob reports whether the version, or its task with that name, runs only as a job. v may be nil.
+func (v *Version) IsJob(name string) bool {
+	if v == nil {
+		return false
+	}
+	job := v.Tasks[name].Job
+	return v.Spec.Job || job != nil && *job
+}
+
+// Names returns the names that f's calls have: those of its tasks and its own. If asked is one of its tasks, it returns only that.
+func (f *Function) Names(asked string) []string {
+	if asked != f.Name && slices.Contains(f.Tasks, asked) {
+		return []string{asked}
+	}
+	return append(slices.Clip(f.Tasks), f.Name)
 }

@@ -106,9 +106,11 @@ func (h *History) Ran(app, function string, version uint64) HistoryRow {
 type CallGroup struct {
 	App      string `json:"app"`
 	Function string `json:"function"`
-	Version  uint64 `json:"version"`
-	Failed   bool   `json:"failed"`
-	Calls    uint64 `json:"calls"`
+	// Task is the one that was called, if the function has tasks.
+	Task    string `json:"task,omitempty"`
+	Version uint64 `json:"version"`
+	Failed  bool   `json:"failed"`
+	Calls   uint64 `json:"calls"`
 	// The rest describes the latest of the calls.
 	Last      time.Time `json:"last"`
 	RequestID string    `json:"request_id"`

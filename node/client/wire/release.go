@@ -75,6 +75,8 @@ type Plan struct {
 	RecordsFolder bool `json:"records_folder,omitempty"`
 	// Databases names, by function, a database file that would be lost with an instance. The cluster refuses such a release.
 	Databases map[string]string `json:"databases,omitempty"`
+	// Provisional means that the plan lacks what depends on the tasks of its new versions. Plan again once those are staged.
+	Provisional bool `json:"provisional,omitempty"`
 	// Restores is the release that a rollback returns to.
 	Restores uint64 `json:"restores,omitempty"`
 	// Release is the app's current release once the plan is committed, and 0 before.
@@ -97,7 +99,7 @@ type Predecessor struct {
 // PlanStep changes one part of an app.
 type PlanStep struct {
 	Action string `json:"action" enum:"new,changed,removed,paused,run"`
-	// Kind is function, trigger, connection, domain, app, migration or a kind of source.
+	// Kind is function, task, trigger, connection, domain, app, migration or a kind of source.
 	Kind    string   `json:"kind"`
 	Name    string   `json:"name"`
 	Changes []Change `json:"changes,omitempty"`

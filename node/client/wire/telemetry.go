@@ -27,6 +27,8 @@ type LogLine struct {
 	Node      string    `json:"node,omitempty"`
 	Instance  string    `json:"instance,omitempty"`
 	RequestID string    `json:"request_id,omitempty"`
+	// Task is the one that the call has run, if its function has tasks.
+	Task string `json:"task,omitempty"`
 	// Stream is "stdout", "stderr" or "platform".
 	Stream string `json:"stream"`
 	Level  string `json:"level,omitempty"`
@@ -89,8 +91,10 @@ type Record struct {
 	RequestID string `json:"request_id"`
 	App       string `json:"app"`
 	Function  string `json:"function"`
-	Version   uint64 `json:"version"`
-	Caller    string `json:"caller,omitempty"`
+	// Task is the one that was called, if the function has tasks.
+	Task    string `json:"task,omitempty"`
+	Version uint64 `json:"version"`
+	Caller  string `json:"caller,omitempty"`
 	// Queue is the source of the triggering event, if any. EarlierAttempts counts that
 	// event's previous deliveries.
 	Queue           string `json:"queue,omitempty"`

@@ -66,7 +66,7 @@ type versionRow struct {
 const shownLines = 100
 
 // logQuery reads the form above a function's log.
-func logQuery(p params, f *wire.Function) (wire.LogQuery, error) {
+func logQuery(p params, app, name string) (wire.LogQuery, error) {
 	since, badFrom := p.time("from")
 	until, badTo := p.time("to")
 	if !until.IsZero() {
@@ -74,7 +74,7 @@ func logQuery(p params, f *wire.Function) (wire.LogQuery, error) {
 	}
 	before, badBefore := p.time("before")
 	return wire.LogQuery{
-		App: f.App, Function: f.Name, RequestID: p.Get("request"), Text: p.Get("search"), Level: p.Get("level"), Since: since, Until: cmp.Or(before, until), Tail: shownLines,
+		App: app, Function: name, RequestID: p.Get("request"), Text: p.Get("search"), Level: p.Get("level"), Since: since, Until: cmp.Or(before, until), Tail: shownLines,
 	}, cmp.Or(badFrom, badTo, badBefore)
 }
 
@@ -83,6 +83,10 @@ type tab struct{ Name, Label string }
 
 // functionData is what a function's page shows. Only the parts of its tab are loaded.
 type functionData struct {
+	// Name is the one in the page's address. If it is a task's, the calls, the logs and the triggers are only that task's.
+	Name string
+	// Tasks is for the overview.
+	Tasks    []setting.Row
 	Tab      string
 	Traffic  traffic
 	Function *functionRow
@@ -123,12 +127,15 @@ func (d *functionData) loadTab(r *request, f *wire.Function) command {
 	if !slices.ContainsFunc(d.Tabs(), func(t tab) bool { return t.Name == d.Tab }) {
 		d.Tab = d.Tabs()[0].Name
 	}
-	name := f.App + "/" + f.Name
+	name := f.App + "/" + d.Name
 	switch d.Tab {
 	case "overview":
-		if f.Current != nil && f.Current.Spec.Job {
+		if f.Current != nil {
+			d.Tasks = slices.DeleteFunc(appconfig.DescribeTasks(f.Current.Tasks), func(task setting.Row) bool { return !slices.Contains(f.Names(d.Name), task.Label) })
+		}
+		if f.Current.IsJob(d.Name) {
 			load(r, &d.Jobs, func(ctx context.Context) (wire.Invocations, error) {
-				return value(r.api.Invocations(ctx, wire.InvocationQuery{App: f.App, Function: f.Name, Running: true}))
+				return value(r.api.Invocations(ctx, wire.InvocationQuery{App: f.App, Function: d.Name, Running: true}))
 			})
 		}
 		if f.Current != nil && f.Current.Spec.Durable {
@@ -139,16 +146,16 @@ func (d *functionData) loadTab(r *request, f *wire.Function) command {
 		return covey("function show", name) + "; " + covey("invocation stats", name).flags("since", d.Traffic.Range)
 	case "logs":
 		var q wire.LogQuery
-		if q, d.Logs.Err = logQuery(r.params, f); d.Logs.Err == nil {
+		if q, d.Logs.Err = logQuery(r.params, f.App, d.Name); d.Logs.Err == nil {
 			r.logs(&d.Logs, q)
 		}
 		return covey("logs", name).flags("request-id", q.RequestID, "contains", q.Text, "level", q.Level, "since", q.Since, "until", q.Until, "tail", q.Tail)
 	case "requests":
-		q := wire.RequestQuery{App: f.App, Function: f.Name, Status: r.params.Get("status"), Path: r.params.Get("path"), Marker: r.params.Get("after"), Limit: rowsPerPage}
+		q := wire.RequestQuery{App: f.App, Function: d.Name, Status: r.params.Get("status"), Path: r.params.Get("path"), Marker: r.params.Get("after"), Limit: rowsPerPage}
 		load(r, &d.Requests, func(ctx context.Context) (wire.Requests, error) { return value(r.api.Requests(ctx, q)) })
 		return covey("invocation list", name).flags("status", q.Status, "path", q.Path, "limit", q.Limit)
 	case "triggers":
-		return covey("trigger list").flags("app", f.App, "function", f.Name)
+		return covey("trigger list").flags("app", f.App, "function", d.Name)
 	case "settings":
 		if f.Current != nil {
 			d.Settings = appconfig.Describe(&f.Current.Spec)
@@ -165,13 +172,13 @@ func function(r *request) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
-	var d functionData
+	d := functionData{Name: name}
 	d.Traffic.load(r, app, name)
 	load(r, &d.All, func(ctx context.Context) ([]wire.Version, error) { return r.api.Versions(ctx, app, name) })
 	load(r, &d.Triggers, func(ctx context.Context) ([]wire.Trigger, error) { return r.api.Triggers(ctx, app, name) })
 	load(r, &d.Queues, func(ctx context.Context) ([]queueRow, error) {
 		all, err := r.queues(ctx, []string{app})
-		return slices.DeleteFunc(all, func(q queueRow) bool { return q.Function != f.Name }), err
+		return slices.DeleteFunc(all, func(q queueRow) bool { return !slices.Contains(f.Names(name), q.Function) }), err
 	})
 	live := liveAlias(*f)
 	if live.Other != 0 {
@@ -215,6 +222,14 @@ func rowOf(h wire.History, version uint64) (row wire.HistoryRow) {
 	return row
 }
 
+// Selects returns the name that selects the page's background calls. It is empty for a function with tasks, whose calls have their names.
+func (d *functionData) Selects() string {
+	if d.Name == d.Function.Name && len(d.Function.Tasks) > 0 {
+		return ""
+	}
+	return d.Name
+}
+
 // SpecOf returns the settings of a version, or nil if they are missing.
 func (d *functionData) SpecOf(version uint64) *wire.FunctionSpec {
 	if at := slices.IndexFunc(d.All.V, func(v wire.Version) bool { return v.Number == version }); at >= 0 {
@@ -227,6 +242,8 @@ func (d *functionData) SpecOf(version uint64) *wire.FunctionSpec {
 func (d *functionData) headline(live wire.Alias) (title, tone string) {
 	f := d.Function
 	switch {
+	case d.Name != f.Name:
+		return fmt.Sprintf("%s/%s is a task of %s, which runs version %d.", f.App, d.Name, f.Name, f.Live), ""
 	case f.Failing != 0:
 		return fmt.Sprintf("Version %d of %s is failing.", f.Failing, f), "bad"
 	case len(d.Queues.V) > 0 && d.Queues.V[0].Dead > 0 && d.Queues.V[0].Kind == "run":

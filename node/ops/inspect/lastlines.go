@@ -68,7 +68,7 @@ func (c keptCall) encode() []byte {
 		if len(text) > keptLineBytes { // languages differ in which end of a stack trace names the error
 			text = strings.ToValidUTF8(text[:keptLineBytes/2]+" … "+text[len(text)-keptLineBytes/2:], "")
 		}
-		c.Lines[i] = logs.Line{Time: line.Time, Version: line.Version, Instance: line.Instance, Stream: line.Stream, Level: line.Level, Message: text}
+		c.Lines[i] = logs.Line{Task: line.Task, Time: line.Time, Version: line.Version, Instance: line.Instance, Stream: line.Stream, Level: line.Level, Message: text}
 	}
 	for ; len(c.Lines) > 0; c.Lines = c.Lines[1:] {
 		if encoded, err := json.Marshal(c); err == nil && len(encoded) <= keptBytes {
@@ -125,11 +125,18 @@ func keptPrefixes(view *state.View, query wire.LogQuery) (prefixes []string) {
 	switch {
 	case query.RequestID != "":
 		for _, f := range functionsOf(view, query) {
-			prefixes = append(prefixes, dispatch.LastLinesKey(string(f.Name), query.RequestID))
+			for _, name := range namesOf(f, query) {
+				prefixes = append(prefixes, dispatch.LastLinesKey(name, query.RequestID))
+			}
 		}
 		return prefixes
 	case query.Function != "":
-		return []string{query.Function + "/"}
+		for _, f := range functionsOf(view, query) {
+			for _, name := range namesOf(f, query) {
+				prefixes = append(prefixes, name+"/")
+			}
+		}
+		return prefixes
 	}
 	return []string{""}
 }
@@ -137,8 +144,22 @@ func keptPrefixes(view *state.View, query wire.LogQuery) (prefixes []string) {
 // functionsOf returns the functions that a query covers.
 func functionsOf(view *state.View, query wire.LogQuery) []*state.Function {
 	return slices.DeleteFunc(slices.Clone(view.StoredFunctions(state.AppName(query.App))), func(f *state.Function) bool {
-		return query.Function != "" && string(f.Name) != query.Function
+		return len(namesOf(f, query)) == 0
 	})
+}
+
+// namesOf returns those names of a function and its tasks that a query covers.
+func namesOf(f *state.Function, query wire.LogQuery) []string {
+	names := []string{string(f.Name)}
+	for _, entry := range f.LiveEntries() {
+		if entry.Name() != f.Name {
+			names = append(names, string(entry.Name()))
+		}
+	}
+	if query.Function == "" || query.Function == string(f.Name) {
+		return names
+	}
+	return slices.DeleteFunc(names, func(name string) bool { return name != query.Function })
 }
 
 // lines returns the kept lines of some nodes that match a query, oldest first.

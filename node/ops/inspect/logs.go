@@ -185,13 +185,18 @@ func keptAlive(add func(wire.LogLine) error) (_ func(wire.LogLine) error, stop f
 
 // functionLogs passes on the lines of one function on this node.
 func (in *Inspector) functionLogs(ctx context.Context, query wire.LogQuery, add func(wire.LogLine) bool) {
-	if begins := in.cfg.Executor.LogBeginning(query.App, query.Function); reachesBefore(query, begins) {
+	stored := storeQuery(query)
+	if f := in.cluster.View().Owner(state.AppName(query.App), state.FunctionName(query.Function)); f != nil && string(f.Name) != query.Function {
+		stored.Function = string(f.Name)
+		stored.Task = query.Function
+	}
+	if begins := in.cfg.Executor.LogBeginning(query.App, stored.Function); reachesBefore(query, begins) {
 		const text = "the log on node %s begins here; older lines were dropped to stay within its --function-logs"
 		if !add(warning(query, begins, fmt.Sprintf(text, in.cfg.Name))) {
 			return
 		}
 	}
-	for l, err := range in.cfg.Executor.Logs(ctx, storeQuery(query)) {
+	for l, err := range in.cfg.Executor.Logs(ctx, stored) {
 		line := lineToWire(query.App, query.Function, l)
 		if err != nil {
 			in.cfg.Logger.Warn().Str("function", query.App+"/"+query.Function).Err(err).Msg("cannot read function log")
@@ -213,7 +218,7 @@ func storeQuery(q wire.LogQuery) logs.Query {
 func lineToWire(app, function string, l logs.Line) wire.LogLine {
 	return wire.LogLine{
 		Time: l.Time, App: app, Function: function, Version: l.Version,
-		Instance: l.Instance, RequestID: l.RequestID, Stream: l.Stream, Level: l.Level, Text: textOf(l),
+		Task: l.Task, Instance: l.Instance, RequestID: l.RequestID, Stream: l.Stream, Level: l.Level, Text: textOf(l),
 	}
 }
 

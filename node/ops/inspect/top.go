@@ -250,6 +250,9 @@ func (n *watched) update(reply traffic) {
 	n.cpuKnown = false
 	n.changed = map[state.VersionKey]*invoke.VersionTraffic{}
 	for _, now := range reply.Versions {
+		if now.Task != "" {
+			continue
+		}
 		if sameBoot {
 			n.changed[now.Key] = now.Since(n.versions[now.Key])
 		}

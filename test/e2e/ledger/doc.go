@@ -5,5 +5,5 @@
 // second is the function's log, which the node keeps after a clean exit removes that
 // directory.
 //
-// The package contains only data types, to keep the function small.
+// The package imports only the standard library, to keep the function small.
 package ledger

@@ -15,6 +15,8 @@ const (
 	LinePrefix = "ledger "
 	// StartVariable names the variable that holds how long the start of an instance waits, such as "2s".
 	StartVariable = "LEDGER_START"
+	// TasksVariable names the variable that lists the tasks of the program taskworker, as a JSON list of frame.Task.
+	TasksVariable = "LEDGER_TASKS"
 )
 
 // The operations of the function.
@@ -35,6 +37,8 @@ const (
 	OpFail = "fail"
 	// OpObey sends a Sign to Address, does what the Script in the answer says, and sends another.
 	OpObey = "obey"
+	// OpAwait waits for HoldMS, submits OpNote to the task Then, and waits for that call. Only taskworker has it.
+	OpAwait = "await"
 )
 
 // Order is the input of the function.

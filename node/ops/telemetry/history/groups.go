@@ -37,12 +37,12 @@ type Count struct{ Minute, Calls uint32 }
 
 type groupKey struct {
 	state.VersionKey
-	shape string
+	task, shape string
 }
 
 func (g *Group) key() groupKey {
 	r := &g.Latest
-	return groupKey{state.VersionKey{App: state.AppName(r.App), Function: state.FunctionName(r.Function), Number: state.VersionNumber(r.Version)}, g.Shape}
+	return groupKey{state.VersionKey{App: state.AppName(r.App), Function: state.FunctionName(r.Function), Number: state.VersionNumber(r.Version)}, r.Task, g.Shape}
 }
 
 // since returns a copy with the counts from a time on.

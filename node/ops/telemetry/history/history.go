@@ -143,6 +143,7 @@ func (h *History) sampleLocked() minute {
 	var versions []invoke.VersionTraffic
 	versions, h.sample = h.cfg.Sample(h.sample)
 	for _, v := range versions {
+		v.Key = withTask(v.Key, v.Task)
 		d := v.Since(h.last[v.Key])
 		h.last[v.Key] = &v
 		if sum := h.open[v.Key]; sum != nil {
@@ -179,7 +180,10 @@ func (h *History) endMinute() error {
 	h.loads.beginMinute()
 	h.start = now.Round(time.Second).Truncate(time.Minute) // a timer can fire just early by the wall clock
 	clear(h.open)
-	maps.DeleteFunc(h.last, func(key state.VersionKey, _ *invoke.VersionTraffic) bool { return !h.cfg.Exists(key) })
+	maps.DeleteFunc(h.last, func(key state.VersionKey, _ *invoke.VersionTraffic) bool {
+		version, _ := cutTask(key)
+		return !h.cfg.Exists(version)
+	})
 	expired := h.expireLocked(now)
 	h.mu.Unlock()
 

@@ -67,10 +67,11 @@ func (h *History) Query(q wire.HistoryQuery) Part {
 	q.Since = q.Since.Truncate(time.Minute)
 	// from returns the start of a version's visible history, or the zero time if it has none.
 	from := func(key state.VersionKey) time.Time {
-		if !selects(q, key.FunctionKey()) {
+		if _, shown := shownAs(q, key); !shown {
 			return time.Time{}
 		}
-		return h.cfg.Created(key.FunctionKey()).Truncate(time.Minute)
+		version, _ := cutTask(key)
+		return h.cfg.Created(version.FunctionKey()).Truncate(time.Minute)
 	}
 	h.mu.Lock()
 	minutes := append(slices.Clone(h.minutes), h.sampleLocked())
@@ -94,7 +95,7 @@ func (h *History) Query(q wire.HistoryQuery) Part {
 			if !start.IsZero() && !m.start.Before(start) {
 				key := RowKey{Start: step.Unix()}
 				if !q.Total {
-					key.VersionKey = p.key.Value()
+					key.VersionKey, _ = shownAs(q, p.key.Value())
 				}
 				p.spread(found.add(key, uint64(p.Calls), uint64(p.Errors), uint64(p.Cold)))
 			}
@@ -107,7 +108,7 @@ func (h *History) Query(q wire.HistoryQuery) Part {
 	h.groups.mu.Lock()
 	defer h.groups.mu.Unlock()
 	for key, g := range h.groups.all {
-		if start := from(key.VersionKey); !start.IsZero() {
+		if start := cmp.Or(from(key.VersionKey), from(withTask(key.VersionKey, state.FunctionName(key.task)))); !start.IsZero() {
 			var total Count
 			for _, c := range g.since(slices.MaxFunc([]time.Time{start, q.Since}, time.Time.Compare)).Counts {
 				total.Calls += c.Calls
@@ -149,7 +150,7 @@ func Merge(parts []Part) wire.History {
 			sum := merged[g.key()]
 			r := g.Latest
 			if sum == nil {
-				sum = &wire.CallGroup{App: r.App, Function: r.Function, Version: r.Version, Failed: g.Shape != ""}
+				sum = &wire.CallGroup{App: r.App, Function: r.Function, Task: r.Task, Version: r.Version, Failed: g.Shape != ""}
 				merged[g.key()] = sum
 			}
 			for _, c := range g.Counts {

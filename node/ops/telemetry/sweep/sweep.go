@@ -141,6 +141,9 @@ func labelsOf(v Vector) map[[2]string]bool {
 func owners(view *state.View) func(label, value string) (created int64, owned bool) {
 	apps := sync.OnceValue(view.AllApps)
 	function := func(app, name string) int64 {
+		if owner := view.Owner(state.AppName(app), state.FunctionName(name)); owner != nil {
+			return view.FunctionCreated(owner.Key())
+		}
 		return view.FunctionCreated(state.FunctionKey{App: state.AppName(app), Name: state.FunctionName(name)})
 	}
 	return func(label, value string) (int64, bool) {

@@ -11,6 +11,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -94,7 +95,11 @@ func (f *function) operate(ctx context.Context, in ledger.Order) (any, error) {
 		}
 		return nil, failure(in.Marker, in.Final)
 	case ledger.OpObey:
-		return obey(ctx, in.Address, e)
+		script := ledger.Obey(ctx, in.Address, e)
+		if script.Fail {
+			return nil, failure(strconv.Itoa(script.Run), script.Final)
+		}
+		return script.Run, nil
 	case ledger.OpSpy:
 		report := spy(in)
 		report.Execution = e
