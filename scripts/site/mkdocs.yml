@@ -43,6 +43,7 @@ nav:
       - tutorial.md
       - concepts.md
       - Functions in Go: guides/go.md
+      - Tasks: guides/tasks.md
       - Many inputs: guides/map.md
       - Operations: guides/operations.md
   - Guides:
