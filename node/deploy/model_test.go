@@ -155,7 +155,7 @@ func (m *model) rollBackApp() {
 	if m.r.IntN(3) == 0 {
 		named = state.ReleaseNumber(history[m.r.IntN(len(history))])
 	}
-	to := cmp.Or(named, state.ReleaseNumber(scope("").previous(history)))
+	to := cmp.Or(named, state.ReleaseNumber(scope{}.previous(history)))
 	if m.note("rollback", named, "to", to); to == 0 {
 		return
 	} else if named == 0 && m.releases[to].rolledBack {
