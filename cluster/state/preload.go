@@ -19,10 +19,16 @@ const (
 // may not show its language.
 func MayPreload(cfg *clusterpb.VersionConfig) bool { return preloadObstacle(cfg) == "" }
 
+// Preloads reports whether a version's workers are forks of one import. For tasks that needs no setting, and a concurrency of 1 turns it off.
+func Preloads(cfg *clusterpb.VersionConfig) bool {
+	implied := runtimeinfo.ServesTasks(cfg.GetHandler()) && cfg.GetConcurrency() != 1 && MayPreload(cfg)
+	return cfg.GetPreload() || implied
+}
+
 // WithoutPreloadDefaults returns a copy of cfg without the default values that depend on preload, so
 // that an update of preload takes the other ones. Otherwise a Lambda function that turns it off would get 64 threads.
 func WithoutPreloadDefaults(cfg *clusterpb.VersionConfig) *clusterpb.VersionConfig {
-	defaults := WithDefaults(&clusterpb.VersionConfig{Runtime: cfg.GetRuntime(), Preload: cfg.GetPreload()})
+	defaults := WithDefaults(&clusterpb.VersionConfig{Runtime: cfg.GetRuntime(), Handler: cfg.GetHandler(), Preload: cfg.GetPreload()})
 	c := proto.CloneOf(cfg)
 	if c.Concurrency == defaults.Concurrency {
 		c.Concurrency = 0

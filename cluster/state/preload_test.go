@@ -33,3 +33,22 @@ func TestPreloadIsRefusedWhereItMeansNothing(t *testing.T) {
 		}
 	}
 }
+
+func TestPythonTasksArePreloadedUnlessTheyRunOneAtATime(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		cfg  *clusterpb.VersionConfig
+		want bool
+	}{
+		{&clusterpb.VersionConfig{Runtime: "python", Handler: "tasks:mail"}, true},
+		{&clusterpb.VersionConfig{Runtime: "python", Handler: "tasks", Concurrency: 1}, false},
+		{&clusterpb.VersionConfig{Runtime: "python", Handler: "tasks", Job: true}, false},
+		{&clusterpb.VersionConfig{Runtime: "python", Handler: "tasks.handler"}, false},
+		{&clusterpb.VersionConfig{Runtime: "nodejs", Handler: "tasks"}, false},
+	} {
+		full := WithDefaults(c.cfg)
+		if Preloads(full) != c.want || (full.Concurrency == PreloadConcurrency) != c.want {
+			t.Errorf("%v has become %v", c.cfg, full)
+		}
+	}
+}

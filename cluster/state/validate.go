@@ -98,7 +98,7 @@ func WithDefaults(cfg *clusterpb.VersionConfig) *clusterpb.VersionConfig {
 	c.Pipefail = runtime.Native && runtime.Stdio && strings.Contains(c.Command, "|")
 	c.StrictResults = runtime.StrictResults
 	c.ExactValues = runtime.ExactValues
-	if c.Preload {
+	if Preloads(c) {
 		c.MemoryBytes = orDefault(c.MemoryBytes, PreloadMemory)
 		c.Concurrency = orDefault(c.Concurrency, PreloadConcurrency)
 	}

@@ -211,7 +211,7 @@ func BaseSpec(view *state.View, node state.NodeID, ver *state.Version) (executor
 		Temporary:      c.GetTemporaryDatabases(),
 		Concurrency:    int(c.GetConcurrency()),
 		Shareable:      shareable(c),
-		Preload:        c.GetPreload(),
+		Preload:        state.Preloads(c),
 		Preloadable:    state.MayPreload(c),
 		Source:         ver,
 		Nonce:          ver.Nonce,
