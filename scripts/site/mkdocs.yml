@@ -50,6 +50,7 @@ nav:
       - Write a function:
           - First steps: guides/writing-functions.md
           - Python: guides/python.md
+          - Tasks in Python: guides/python-tasks.md
           - JavaScript: guides/nodejs.md
           - Web apps: guides/web-apps.md
           - From a Go service: guides/go-service.md
@@ -116,6 +117,7 @@ nav:
       - reference/limits.md
       - reference/text-files.md
       - reference/sdks.md
+      - reference/python-tasks.md
       - reference/sandbox.md
       - reference/nodes.md
       - reference/metrics.md
