@@ -94,6 +94,36 @@ func TestIntegrationTasksOfBothKindsShareAFunction(t *testing.T) {
 	}
 }
 
+func TestIntegrationAPlainTaskIsInterruptedWhenItIsCancelled(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	// Without workers, nothing kills the process while it cleans up.
+	f := loadTasks(t, "tasks", map[string]string{"tasks.py": `import sys, time, covey
+@covey.task
+def hang():
+    try:
+        print("began", file=sys.stderr)
+        time.sleep(600)
+    except covey.Interrupted:
+        print("interrupted", file=sys.stderr)
+        raise
+`}, func(s *plugins.Setup) { s.Concurrency, s.Preload = 1, false })
+	ctx, cancel := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer cancel()
+	wg.Go(func() { _, _ = f.task(ctx, "hang", "") }) // the log shows the outcome
+	for _, line := range []string{"began", "interrupted"} {
+		testenv.Poll(t, func() error {
+			if !strings.Contains(f.stderr.String(), line) {
+				return fmt.Errorf("the log lacks %q", line)
+			}
+			return nil
+		})
+		cancel()
+	}
+}
+
 func TestIntegrationAWorkerThatHasGrownIsReplacedBetweenCalls(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
@@ -172,5 +202,30 @@ async def query():
 		if got := f.mustTask("query", "") + f.mustTask("mail-tasks-query", `{"to": "ann"}`); got != `[7]["ann"]` {
 			t.Errorf("got %s", got)
 		}
+	}
+}
+
+func TestIntegrationAWorkerSendsItsSpansBeforeItExits(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	packages := testenv.Dependency(t, "tasks-python")
+	f := loadTasks(t, "tasks", map[string]string{"tasks.py": `import covey
+from opentelemetry import trace
+from opentelemetry.sdk.trace import TracerProvider, export
+provider = TracerProvider()
+exporter = export.ConsoleSpanExporter(formatter=lambda span: f"span of {span.name}\n")
+provider.add_span_processor(export.BatchSpanProcessor(exporter, schedule_delay_millis=3_600_000))
+trace.set_tracer_provider(provider)
+trace.get_tracer("shop").start_span("import").end()
+@covey.task
+def bill(): pass
+`}, func(s *plugins.Setup) { s.Env = append(s.Env, frame.Attribute{Name: "PYTHONPATH", Value: packages}) })
+	f.mustTask("bill", "")
+	f.drain()
+	if _, out := f.ended(); strings.Count(out, "span of bill") != 1 || strings.Count(out, "span of import") != 1 {
+		t.Errorf("the output is %q", out)
+	}
+	if log := f.stderr.String(); strings.Contains(log, "do not run in workers") {
+		t.Errorf("the log warns of a thread that OpenTelemetry restarts: %s", log)
 	}
 }

@@ -20,8 +20,8 @@ if TYPE_CHECKING:
 _SIGNAL = signal.SIGRTMIN + 7  # Programs leave the real-time signals alone.
 _RETRY_SECONDS = 0.01
 _RUNTIME = os.path.dirname(__file__) + os.sep
-# The functions of the runtime that call a handler or resume its generator.
-_CALLERS = ("run", "_run_stream")
+# The functions of the runtime that call a handler or a task, or resume a handler's generator.
+_CALLERS = ((_RUNTIME + "call.py", "run"), (_RUNTIME + "call.py", "_run_stream"), (_RUNTIME + "tasks.py", "__call__"))
 
 
 class Interrupter:
@@ -63,5 +63,5 @@ class Interrupter:
         innermost = frame
         while frame is not None and not frame.f_code.co_filename.startswith(_RUNTIME):
             frame = frame.f_back
-        if frame is not None and frame.f_code.co_name in _CALLERS and frame.f_code.co_filename == _RUNTIME + "call.py" and frame is not innermost:
+        if frame is not None and frame is not innermost and (frame.f_code.co_filename, frame.f_code.co_name) in _CALLERS:
             self.deliver()
