@@ -13,8 +13,8 @@ from ._errors import Error
 SENTRY, TRACING = "sentry_sdk", "opentelemetry.trace"
 # In seconds: how long a worker waits for Sentry's server.
 _FLUSH_TIME = 2.0
-# In seconds: a call that is cancelled with less time left has timed out. The node's deadline is a little earlier than the worker's.
-_AT_DEADLINE = 0.1
+# In seconds: a call that is cancelled with less time left has timed out. The node's deadline is earlier by the time that the call took to arrive.
+_AT_DEADLINE = 1.0
 
 
 def traceparent() -> str | None:

@@ -67,6 +67,17 @@ class Telemetry(unittest.TestCase):
         seen = [(event["exception"]["values"][-1]["type"], event["tags"]["covey.task"], event["tags"].get("user")) for event in events]
         self.assertEqual(seen, [("KeyError", "bill", "ann"), ("Error", "bill", None), ("ValueError", "notify", None), ("KeyError", "bill", None)])
 
+    def test_sentry_gets_a_timeout_but_no_cancellation(self):
+        @covey.task
+        def stopped():
+            covey.current()._cancel()  # as the runtime does
+            raise covey.Interrupted
+
+        for seconds_left, reported in (3600, 0), (None, 0), (0, 1):
+            with covey.testing.call(covey.Context(timeout=seconds_left)) as context, self.assertRaises(covey.Interrupted):
+                stopped._run(context)
+            self.assertEqual(len(events), reported)
+
     def test_the_spans_of_tasks_continue_the_requests_trace(self):
         with covey.testing.Cluster() as cluster:
             with tracer.start_as_current_span("request"):
