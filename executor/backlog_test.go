@@ -94,16 +94,17 @@ func TestEventsAreAdmittedByTheirEstimate(t *testing.T) {
 	for name, c := range map[string]struct {
 		estimate    func(*Spec)
 		computing   bool
+		within      time.Duration
 		least, most int
 	}{
-		"none, and the CPUs are busy": {estimated(0, 0), true, 2, 8},
-		"none, and a CPU is idle":     {estimated(0, 0), false, 20, 5000},
-		"computes":                    {estimated(time.Second, time.Second), false, 2, 2},
-		"waits":                       {estimated(time.Second, time.Millisecond), false, 50, 5000},
+		"none, and the CPUs are busy": {estimated(0, 0), true, 100 * time.Millisecond, 2, 8},
+		"none, and a CPU is idle":     {estimated(0, 0), false, 12 * time.Second, 20, 5000},
+		"computes":                    {estimated(time.Second, time.Second), false, 100 * time.Millisecond, 2, 2},
+		"waits":                       {estimated(time.Second, time.Millisecond), false, 100 * time.Millisecond, 50, 5000},
 	} {
 		t.Run(name, func(t *testing.T) {
 			onTwoCPUs(t, c.computing, func(t *testing.T, r *rig) {
-				if got := len(r.offer(t, testSpec(shared, c.estimate), "hang", 100*time.Millisecond)); got < c.least || got > c.most {
+				if got := len(r.offer(t, testSpec(shared, c.estimate), "hang", c.within)); got < c.least || got > c.most {
 					t.Errorf("%d events were admitted, want %d to %d", got, c.least, c.most)
 				}
 			})
@@ -282,7 +283,7 @@ func TestEventsDoNotWaitForTheSlotsOfALimitedVersion(t *testing.T) {
 func TestEventsThatGetNoInstanceGoBack(t *testing.T) {
 	onTwoCPUs(t, false, func(t *testing.T, r *rig) {
 		r.l.maxInstances = 1
-		spec := testSpec()
+		spec := testSpec(estimated(20*time.Second, time.Millisecond))
 		events := r.offer(t, spec, "hang", 100*time.Millisecond)
 		time.Sleep(2 * time.Second)
 		if room := r.Offer(spec).Now; len(events) != 3 || r.Load(spec.Key).Queued > 0 || room > 0 {

@@ -28,11 +28,13 @@ const (
 	burstTime, maxBurst = time.Millisecond, 16
 	// forgetAfter is the pause after which a pool forgets its backlog, because the next one's inputs may differ.
 	forgetAfter = time.Minute
+	// While their cost is unknown, a CPU gets blindCalls once it has been idle for blindRamp. A new window has the same numbers.
+	blindCalls, blindRamp = 5, 6 * time.Second
 )
 
 // Backlog decides how many events a version runs at once on a node. An event has no caller who
 // waits for it, and it can stay in its queue. A sample would show only one phase of a call, such as the
-// fetch before the work, so Backlog goes by what whole calls have cost. It does not ramp up: the queue's window does that.
+// fetch before the work, so Backlog goes by what whole calls have cost. It ramps up only until it knows that cost.
 //
 // The zero value has seen no calls.
 type Backlog struct {
@@ -60,6 +62,10 @@ type Backlog struct {
 
 	// outdated is set once the calls have taken far longer than their cost. Node.Known no longer applies then.
 	outdated bool
+
+	// blindSince is when calls of unknown cost were first seen to leave a CPU idle, or zero. ranBefore is what ran was then.
+	blindSince time.Time
+	ranBefore  float64
 
 	// progress is when a call last began or finished.
 	asked, progress time.Time
@@ -147,6 +153,8 @@ func (b *Backlog) Room(now time.Time, n Node) int {
 		limit = min(limit, b.limit(cost, n))
 	case b.unread || !n.leavesCPU(): // until a call has shown its cost, only an idle CPU is a reason to begin more
 		limit = 0
+	case !b.outdated: // calls that have outlasted their cost by far have shown that they wait
+		limit = min(limit, b.blindLimit(now, n))
 	}
 	limit = max(limit, math.Round(n.CPU.Share))
 	if b.ceiling > 0 {
@@ -185,6 +193,7 @@ func (b *Backlog) forget(now time.Time, n Node) {
 	call := b.costOr(n.Known).Call
 	if n.Running == 0 && now.Sub(b.asked) > forgetAfter+call {
 		b.nested = 0
+		b.blindSince = time.Time{}
 	}
 	if now.Sub(b.heldUntil) > forgetAfter {
 		b.ceiling = 0
@@ -216,6 +225,22 @@ func (b *Backlog) own(took time.Duration) time.Duration {
 
 // wait returns the time for which a call needs no CPU.
 func (c Cost) wait() time.Duration { return max(c.Call-c.CPU-minWait, 0) }
+
+// blindLimit returns how many calls may run while none has finished. Those that wait may yet compute together, which gets less
+// likely the longer the CPUs stay idle. After half of their timeout they probably hang, and healthy events must be able to pass them.
+func (b *Backlog) blindLimit(now time.Time, n Node) float64 {
+	if b.blindSince.IsZero() {
+		b.blindSince = now
+		b.ranBefore = b.ran
+	}
+	elapsed := now.Sub(b.blindSince)
+	if elapsed >= n.Timeout/2 {
+		return math.Inf(1)
+	}
+	idle := max(elapsed.Seconds()-(b.ran-b.ranBefore)/n.CPU.Share, 0)
+	ramps := idle / blindRamp.Seconds()
+	return math.Floor(n.CPU.Share * (1 + (blindCalls-1)*max(ramps, ramps*ramps)))
+}
 
 // limit returns how many calls keep the CPUs busy: one for each, those that wait meanwhile, and a burst of
 // quick ones. Cheap calls get no more than that, because the next ones may not be cheap.

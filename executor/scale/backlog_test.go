@@ -47,7 +47,10 @@ func TestBacklogAdmitsByCost(t *testing.T) {
 		least, most int
 	}{
 		{name: "unknown calls that compute get one place for each CPU", computing: true, after: time.Minute, least: 2, most: 2},
-		{name: "only the window limits unknown calls that wait", after: 20 * ms, least: 5000, most: 5000},
+		{name: "unknown calls that wait begin slowly", after: s, least: 3, most: 3},
+		{name: "they get five places for each CPU", after: 6*s + 20*ms, least: 10, most: 10},
+		{name: "and then a plain pool", after: 12 * s, least: 32, most: 34},
+		{name: "only the window limits them once they may hang", after: 15*s + 20*ms, least: 5000, most: 5000},
 		{name: "calls that compute", finished: 100, cpu: s, computing: true, after: time.Minute, least: 2, most: 2},
 		{name: "calls that only seem to wait, inside their instance", finished: 100, wait: 5 * s, cpu: s, computing: true, after: time.Minute, least: 2, most: 2},
 		{name: "cheap calls are no reason to begin many", finished: 2000, wait: ms, cpu: 50 * time.Microsecond, after: s, least: 2, most: 2},
@@ -73,6 +76,38 @@ func TestBacklogAdmitsByCost(t *testing.T) {
 		if got := fill(&b, &n, &now, c.after); got < c.least || got > c.most {
 			t.Errorf("%s: %d calls run after %v, want %d to %d", c.name, got, c.after, c.least, c.most)
 		}
+	}
+}
+
+func TestUnknownCallsThatComputeSlowTheirRamp(t *testing.T) {
+	t.Parallel()
+	var b Backlog
+	now := time.Unix(1000, 0)
+	n := backlogNode(false)
+	b.Add(now, Reading{ran: time.Minute}) // before they began to wait
+	for range 12 {
+		fill(&b, &n, &now, time.Second)
+		b.Add(now, Reading{ran: time.Second}) // one of the two CPUs
+	}
+	if n.Running < 10 || n.Running > 11 {
+		t.Errorf("%d calls run, want about five for each CPU", n.Running)
+	}
+}
+
+func TestOnlyAPauseRestartsTheRampOfUnknownCalls(t *testing.T) {
+	t.Parallel()
+	var b Backlog
+	now := time.Unix(1000, 0)
+	n := backlogNode(false)
+	fill(&b, &n, &now, n.Timeout)
+	n.Running = 0 // all have timed out
+	if got := fill(&b, &n, &now, time.Second); got != 5000 {
+		t.Errorf("%d calls follow those that hung", got)
+	}
+	n.Running = 0
+	now = now.Add(2 * forgetAfter)
+	if got := fill(&b, &n, &now, time.Second); got != 3 {
+		t.Errorf("%d calls run after a pause, want 3", got)
 	}
 }
 

@@ -41,7 +41,7 @@ func TestBatchFinishesAsFastAsTheCPUsAllow(t *testing.T) {
 				slowdown := float64(r.Last) / float64(b.Ideal(seed))
 				slowdowns = append(slowdowns, slowdown)
 				t.Logf("%.2f times the ideal: %+v", slowdown, r)
-				if r.Repeated > cmp.Or(b.Repeats, b.Calls*3/100) {
+				if r.Repeated > b.Calls*3/100 {
 					t.Errorf("seed %d: %d of %d calls ran twice", seed, r.Repeated, b.Calls)
 				}
 			}

@@ -22,8 +22,6 @@ type Batch struct {
 	Nodes, CPUs int
 	// Limit is how many times the ideal it may take. The default is 1.2.
 	Limit float64
-	// Repeats is how many calls may run twice, if the window's first 32 calls do not fit on the node together. By default, 3 % may.
-	Repeats int
 }
 
 // Batches returns the batches that must finish about as fast as the CPUs allow.
@@ -39,8 +37,8 @@ func Batches() []Batch {
 		{Name: "fetches, for long", Kind: Goroutines, Calls: 1000, Fetch: s, CPU: s, Nodes: 1, CPUs: 2},
 		{Name: "computes, Go", Kind: Goroutines, Calls: 40, CPU: s, Nodes: 2, CPUs: 1},
 		{Name: "computes, for long", Kind: Goroutines, Calls: 40, CPU: 15 * s, Uniform: true, Nodes: 1, CPUs: 8},
-		{Name: "holds memory, Python", Kind: Workers, Calls: 220, Fetch: 3600 * ms, CPU: 900 * ms, Memory: 40 << 20, Uniform: true, Nodes: 1, CPUs: 2, Limit: 1.5, Repeats: 50},
-		{Name: "long calls", Kind: Goroutines, Calls: 60, Fetch: 5 * s, CPU: 5 * s, Nodes: 1, CPUs: 2, Limit: 1.5, Repeats: 32},
+		{Name: "holds memory, Python", Kind: Workers, Calls: 220, Fetch: 3600 * ms, CPU: 900 * ms, Memory: 40 << 20, Uniform: true, Nodes: 1, CPUs: 2, Limit: 1.3},
+		{Name: "long calls", Kind: Goroutines, Calls: 60, Fetch: 5 * s, CPU: 5 * s, Nodes: 1, CPUs: 2},
 		{Name: "long fetch", Kind: Goroutines, Calls: 300, Fetch: 10 * s, CPU: s, Nodes: 1, CPUs: 2, Limit: 1.5},
 		{Name: "long fetch, uniform", Kind: Goroutines, Calls: 300, Fetch: 10 * s, CPU: s, Uniform: true, Nodes: 1, CPUs: 2, Limit: 1.5},
 		{Name: "very long fetch", Kind: Goroutines, Calls: 600, Fetch: 20 * s, CPU: s, Uniform: true, Nodes: 1, CPUs: 2, Limit: 3.5},
