@@ -153,6 +153,8 @@ type Placement struct {
 	Slots func(node string) int
 	// Timeout is the longest that the call may run. If it is 0, the queue's window does not apply.
 	Timeout time.Duration
+	// SingleAttempt means that a failed call is not repeated.
+	SingleAttempt bool
 	// Rate limits how quickly messages are leased.
 	Rate Rate
 }

@@ -62,7 +62,7 @@ func (l *leaseManager) bucket(q *queueState, r events.Rate) *tokenBucket {
 
 // load describes the calls of the queue's pool, or of the one that it had, to that pool's window.
 func (q *queueState) load(p *pool) window.Load {
-	return window.Load{Running: p.calls, CPUs: q.cpus, Timeout: q.timeout, Neighbors: q.neighbors}
+	return window.Load{Running: p.calls, CPUs: q.cpus, Timeout: q.timeout, SingleAttempt: q.singleAttempt, Neighbors: q.neighbors}
 }
 
 // admits reports whether the window and the rate let a message's call begin. nodes are those that may run it.
@@ -72,6 +72,7 @@ func (l *leaseManager) admits(q *queueState, p events.Placement, nodes []candida
 	q.adaptive = p.Timeout > 0
 	if q.adaptive {
 		q.timeout = p.Timeout
+		q.singleAttempt = p.SingleAttempt
 		q.cpus = 0
 		for _, c := range nodes {
 			q.cpus += l.cpus(c.node)

@@ -11,6 +11,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/window"
 )
 
 // limit changes the placement of every message, and starts three nodes with room for all.
@@ -60,6 +61,26 @@ func TestWindowKeepsABacklogOutOfAPool(t *testing.T) {
 			p.Errorf("%d calls have begun, and the longest took %v", len(ran), longest)
 		}
 	})
+}
+
+func TestCallsWithOneAttemptAwaitAResultBeforeTheyFillAPlainPool(t *testing.T) {
+	for name, single := range map[string]bool{"several attempts": false, "one attempt": true} {
+		t.Run(name, func(t *testing.T) {
+			place(t, func(p *placing) {
+				p.limit(func(pl *events.Placement) {
+					pl.Timeout = time.Minute
+					pl.SingleAttempt = single
+				}, takes(7*time.Second))
+				p.send(numbered(1, 200)...)
+				if ran, _ := p.after(6900 * time.Millisecond); len(ran) < window.PlainPool != single {
+					p.Errorf("%d calls have begun before any result", len(ran))
+				}
+				if ran, _ := p.after(time.Second); len(ran) <= window.PlainPool {
+					p.Errorf("%d calls have begun after the first results", len(ran))
+				}
+			})
+		})
+	}
 }
 
 func TestThrottledGroupGetsAWindowOfItsOwn(t *testing.T) {

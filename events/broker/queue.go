@@ -60,7 +60,9 @@ type queueState struct {
 	neighbors *window.Neighbors
 	cpus      int
 	timeout   time.Duration
-	hold      hold
+	// singleAttempt belongs to the same message as timeout.
+	singleAttempt bool
+	hold          hold
 	// batches counts the leased batches, and retrying the retries among them. retriedLast means that the latest was one.
 	batches, retrying int
 	retriedLast       bool

@@ -31,7 +31,7 @@ func (b *batch) inWindow(ctx context.Context, call func() outcome) outcome {
 	if b.leased {
 		return call()
 	}
-	load := window.Load{CPUs: b.d.cfg.CPUs, Timeout: b.d.cfg.WindowTimeout(b.queue)}
+	load := window.Load{CPUs: b.d.cfg.CPUs, Timeout: b.d.cfg.WindowTimeout(b.queue), SingleAttempt: b.rule.Retry.Attempts == 1}
 	if load.Timeout == 0 {
 		return call()
 	}

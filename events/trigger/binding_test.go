@@ -296,6 +296,17 @@ func TestAPatternDeadLettersJSONThatItCannotRead(t *testing.T) {
 	}
 }
 
+func TestTheWindowLearnsOfASingleAttempt(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	for attempts := range uint32(3) {
+		s.trigger(state.QueueSource, func(t *clusterpb.Trigger) { t.Retry = &clusterpb.Retry{Attempts: attempts} })
+		if single := s.policy("queue/shop/queue").Place(&eventspb.Stored{}).SingleAttempt; single != (attempts == 1) {
+			t.Errorf("with %d attempts, SingleAttempt is %v", attempts, single)
+		}
+	}
+}
+
 func TestOnlyAdaptiveFalseTurnsTheWindowOff(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)

@@ -38,6 +38,7 @@ func (b *Bindings) placePolicy(view *state.View, t *clusterpb.Trigger, rule *dis
 				p.Timeout = max(p.Timeout, state.MapTimeout(b.view().App(app)))
 			}
 		}
+		p.SingleAttempt = t.GetRetry().GetAttempts() == 1
 		if isFixedPool(t) {
 			p.Timeout = 0
 		}

@@ -30,6 +30,8 @@ type Load struct {
 	CPUs int
 	// Timeout is the longest that one may run.
 	Timeout time.Duration
+	// SingleAttempt means that a node cannot repeat the calls that a crowd has made fail.
+	SingleAttempt bool
 	// Neighbors is shared by the windows whose calls may use the same pools. It is nil if those are on other machines.
 	// They then take part only in the regular probes, so only those raise the base. Otherwise they would outbid each other.
 	Neighbors *Neighbors
@@ -168,6 +170,8 @@ func (w *Window) floor(now time.Time, l Load) int {
 	case w.search.bottleneck || w.search.timedOut:
 		return min(l.CPUs, max(l.CPUs/4, 2)) // a pool may have fewer places than the cluster has CPUs
 	case w.started.IsZero():
+		return l.CPUs
+	case l.SingleAttempt && w.limit == 0: // until a call has finished, no node knows how many it can run
 		return l.CPUs
 	}
 	// It rises gradually, so that the first calls show how they fare without a crowd.
