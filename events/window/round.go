@@ -15,8 +15,6 @@ const (
 	minSpan                         = 25 * time.Millisecond
 	// A round may end while calls of its sample run, if they are expected to add no more than this part to its work.
 	negligible = 0.2
-	// A round that lasts this many times as long as a call is measured by Little's law, which counts all of its calls.
-	longRound = 2.5
 )
 
 // sampleSize returns how many calls with this spread give their mean with a standard error of 30 %, up to three for each place.
@@ -41,8 +39,6 @@ type round struct {
 	failures, timeouts float64
 	// succeeded also counts calls outside the sample, and cpu is their CPU time.
 	succeeded, cpu float64
-	// occupied is the time that all calls have spent in the round until counted.
-	occupied, counted float64
 }
 
 // result is what a round has measured.
@@ -61,15 +57,6 @@ func (r result) against(base tally) crowding { return compare(r.tally, base, r.e
 // excuse returns how long each of so many calls may wait for a CPU, which the nodes limit, and the slack.
 func excuse(calls, cpu float64, l Load) float64 {
 	return calls*cpu/float64(max(l.CPUs, 1)) + slack.Seconds()
-}
-
-// occupy records how many calls have run since the last one began or ended.
-func (r *round) occupy(now time.Time, running int) {
-	if !r.start.IsZero() {
-		t := now.Sub(r.start).Seconds()
-		r.occupied += (t - r.counted) * float64(running)
-		r.counted = t
-	}
 }
 
 // join reports whether a call that begins is part of the sample.
@@ -117,9 +104,6 @@ func (r *round) end(now time.Time, running int, sampled bool, began time.Time, c
 		return
 	}
 	wanted := max(minCalls, r.wanted, min(minShare*float64(running), enoughCalls))
-	if r.took.n > 1 {
-		wanted = max(wanted, sampleSize(r.took.spread(), float64(r.peak)))
-	}
 	r.sealed = c.timed() && calls >= wanted && now.Sub(r.start) >= minSpan
 }
 
@@ -159,10 +143,6 @@ func (r *round) result(now time.Time, l Load, hanging bool) result {
 		failures += r.began.n
 	} else if r.began.n > 0 {
 		took.add(r.began.n, max(ran*r.ages(t)/r.began.n, r.took.mean()))
-	}
-	if t > longRound*took.long() && failures+r.timeouts == 0 && r.succeeded > took.n {
-		mean := max(ran*r.occupied/r.succeeded, r.shortest)
-		took = moments{r.succeeded, r.succeeded * mean, r.succeeded * mean * mean * (1 + took.spread())}
 	}
 	peak := float64(r.peak)
 	settled := ran * peak * t / r.succeeded

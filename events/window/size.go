@@ -108,11 +108,7 @@ func (s *search) cause() Cause {
 
 // noWorse reports whether the last round was as good as the base, as far as chance lets one tell.
 func (s *search) noWorse(c crowding) bool {
-	bound := slow
-	if s.last.shortest < s.last.mean()/4 { // a call has passed without a wait, so the inputs probably differ
-		bound = crowded
-	}
-	return c.atLeast(1.5) < steady && c.atLeast(0) < bound
+	return c.atLeast(1.5) < steady && c.atLeast(0) < slow
 }
 
 // safeGrowth returns by what factor the window can grow, even if no more calls finish than now.

@@ -230,7 +230,6 @@ func (w *Window) Begin(now time.Time, l Load) Ticket {
 		w.started = now
 	}
 	w.hang.begin(now, l)
-	w.round.occupy(now, w.open)
 	w.open++
 	running := w.own(now, l).Running + 1
 	// Calls that begin just after a growth are no sample, because they run at nearly the old concurrency.
@@ -245,7 +244,6 @@ func (w *Window) Begin(now time.Time, l Load) Ticket {
 
 // End records that a call has ended. l still counts it.
 func (w *Window) End(now time.Time, l Load, t Ticket, c Call) {
-	w.round.occupy(now, w.open)
 	if !t.began.IsZero() {
 		w.open = max(w.open-1, 0)
 	}

@@ -92,6 +92,17 @@ func TestNoCallTimesOutWhateverThePool(t *testing.T) {
 	}
 }
 
+// These calls cannot wait for each other, so the first growth floods the pool. Nearly all would time out if the window stayed that large.
+func TestAFloodedPoolOfLongCallsRecovers(t *testing.T) {
+	t.Parallel()
+	for _, places := range []int{8, 20, 50} {
+		w := backlog(2000, even(20*time.Second), pool(places, places), 30*time.Second)
+		if got := w.run(1, 0); got.timeouts > w.calls/4 {
+			t.Errorf("%d places: %v", places, got)
+		}
+	}
+}
+
 func TestCallsThatOnlyWaitReachThousands(t *testing.T) {
 	t.Parallel()
 	const timeout = 30 * time.Second
