@@ -168,7 +168,8 @@ func (in *instance) keptLocked(now time.Time) bool {
 	p := in.p
 	unused := in.prewarmed && in.Calls() == 0 || now.Sub(in.lastUsed) >= keepalive.InUseFor(in.lastLocked())
 	requested := p.core.Counts().Ready <= p.minInstancesLocked(now) || in.spec.IdleTTL > now.Sub(in.lastUsed)
-	return in.idleLocked() && unused && !requested && !in.holdsData()
+	mustStay := requested || in.holdsData()
+	return in.idleLocked() && unused && !mustStay
 }
 
 // expiredLocked reports whether an idle instance has outlasted its TTL.

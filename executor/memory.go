@@ -361,8 +361,9 @@ func (e *Executor) wakeMemoryWaiter() {
 func (p *pool) yieldLocked(in *instance, now time.Time) {
 	needed := in.State() == scale.StateReady && in.Busy()+p.core.Counts().Queued > 0 // otherwise eviction applies
 	young := now.Sub(in.readyAt) < max(minLifetime, minLifetimeFactor*p.core.Cost().Start)
-	protected := young || in.LongLived() > 0 || p.core.Counts().Ready <= p.spec.Load().Min
-	if needed && !protected && !in.holdsData() && p.e.memory.yields(in, now) {
+	hasState := in.LongLived() > 0 || in.holdsData()
+	protected := young || hasState || p.core.Counts().Ready <= p.spec.Load().Min
+	if needed && !protected && p.e.memory.yields(in, now) {
 		p.evictLocked(in, evictShare)
 	}
 }

@@ -38,9 +38,14 @@ func (p *pick) readyRetries() {
 				break // it may have a message of this version
 			}
 			goesFirst := func(r *readyMessage) bool {
-				other := rank(r.GetPriority())
+				if r.Version != version {
+					return false
+				}
+				if other := rank(r.GetPriority()); other != own {
+					return other < own
+				}
 				earlierRetry := isRetry(r.Stored) && r.running <= ln.running
-				return r.Version == version && (other < own || other == own && (!turn || earlierRetry))
+				return !turn || earlierRetry
 			}
 			if slices.ContainsFunc(q.ready, goesFirst) {
 				break

@@ -106,12 +106,23 @@ func (s Sample) isDataIn(folder func() *regexp.Regexp) bool {
 
 // IsSecret reports whether the file looks like a private key or credentials.
 func (s Sample) IsSecret() bool {
+	return s.hasSecretName() && !s.isMeantToBeShown() || s.holdsKey()
+}
+
+// hasSecretName reports whether the name is that of a secret. If the name is only suspicious, the content decides.
+func (s Sample) hasSecretName() bool {
 	certain := s.named(secretName) || s.named(variablesName) && assignment().MatchString(s.head)
 	suspicious := s.named(suspiciousName) || s.isDataIn(secretFolder)
-	byName := certain || suspicious && !s.isHarmless()
-	if byName && !s.isPage() && !templateName().MatchString(path.Base(s.name)) && !s.isPublicKey() {
-		return true
-	}
+	return certain || suspicious && !s.isHarmless()
+}
+
+// isMeantToBeShown reports whether the file is a page, a template or a public key, which may all be named like a secret.
+func (s Sample) isMeantToBeShown() bool {
+	return s.isPage() || templateName().MatchString(path.Base(s.name)) || s.isPublicKey()
+}
+
+// holdsKey reports whether a small file contains a private key or an access key of AWS.
+func (s Sample) holdsKey() bool {
 	mayHoldKey := s.whole && (strings.Contains(s.head, "PRIVATE KEY") || strings.Contains(s.head, "AKIA"))
 	// AWS's documentation has access keys that end like this.
 	return mayHoldKey && slices.ContainsFunc(keyText().FindAllString(s.head, -1), func(key string) bool { return !strings.HasSuffix(key, "EXAMPLE") })
@@ -131,7 +142,8 @@ func (s Sample) IsDatabase() bool {
 // IsBackup reports whether the file looks like a dump or a backup.
 func (s Sample) IsBackup() bool {
 	base := path.Base(s.name)
-	if s.named(archiveName) && !downloadName().MatchString(base) && (backupName().MatchString(base) || backupFolder().MatchString(s.name)) {
+	mentionsBackup := backupName().MatchString(base) || backupFolder().MatchString(s.name)
+	if mentionsBackup && s.named(archiveName) && !downloadName().MatchString(base) {
 		return true
 	}
 	byName := s.named(dumpName) || s.named(databaseName) || s.isDataIn(backupFolder)
@@ -142,5 +154,6 @@ func (s Sample) IsBackup() bool {
 func (s Sample) IsPHP() bool {
 	base := strings.ToLower(path.Base(s.name))
 	mentionsPHP := strings.Contains(base, ".php") || strings.Contains(base, ".phtml")
-	return s.named(phpName) && !s.isPage() || mentionsPHP && phpText().MatchString(s.head)
+	byName := s.named(phpName) && !s.isPage()
+	return byName || mentionsPHP && phpText().MatchString(s.head)
 }

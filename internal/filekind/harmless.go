@@ -83,6 +83,7 @@ func fillsGuardedField(text string, label *regexp.Regexp) bool {
 	return slices.ContainsFunc(field().FindAllStringSubmatch(text, -1), func(m []string) bool {
 		value := strings.TrimSpace(strings.Join(m[2:], ""))
 		isSentence := strings.HasPrefix(m[0], m[1]+" is ") && strings.Contains(value, " ") // as in "the secret is a hot oven"
-		return guardedField().MatchString(m[1]) && value != "" && !isSentence && !label.MatchString(value)
+		isWording := isSentence || label.MatchString(value)
+		return guardedField().MatchString(m[1]) && value != "" && !isWording
 	})
 }

@@ -338,10 +338,13 @@ func planDrain(drain bool) func(*request) (*dialog, error) {
 		d := &dialog{Verb: "Stop draining", Effect: "It takes calls again.", Command: covey("node resume", name), Back: link("nodes")}
 		done := "Stopped draining " + node.Name + "."
 		if drain {
-			d.Verb, d.Command, done = "Drain", covey("node drain", name), "Began to drain "+node.Name+"."
+			d.Verb = "Drain"
+			d.Command = covey("node drain", name)
+			done = "Began to drain " + node.Name + "."
 			d.Effect = "It finishes its calls and takes no new ones. The other nodes take over its functions."
 			if !slices.ContainsFunc(all, func(n wire.NodeStatus) bool { return n.ID != node.ID && n.Alive && !n.Draining }) {
-				d.Effect, d.Seen = "It finishes its calls and takes no new ones.", "last"
+				d.Effect = "It finishes its calls and takes no new ones."
+				d.Seen = "last"
 				d.Warning = "No other node takes calls. Every call will be refused, and background work will wait."
 			}
 		}
