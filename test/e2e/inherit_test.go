@@ -1,12 +1,14 @@
 package e2e
 
 import (
+	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/durabletest"
 	"github.com/covey-dev/covey/test/testenv"
 )
 
@@ -115,6 +117,25 @@ functions:
 		o.expect(true, "cancelled", "invocation show %s", first)
 		o.expect(true, "2", "item get t:report")
 	})
+}
+
+func TestAGroupsCountIncludesItsSuspendedExecutions(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1)
+	c.deployDurable("flow", wire.FunctionSpec{})
+	order, err := json.Marshal(durabletest.Order{Callback: true})
+	check(t, err)
+	o := operator{t, c.nodes[0].dir}
+	o.do("invoke flow --async --group acme -d %s", order)
+	testenv.Until(t, "the execution is suspended", func() bool {
+		calls := c.group(t, "acme")
+		return calls.Done()
+	})
+	var counts wire.Group
+	check(t, json.Unmarshal([]byte(o.do("invocation count --group acme -o json")), &counts))
+	if counts.Waiting+counts.Running != 1 {
+		t.Errorf("the group has %+v", counts)
+	}
 }
 
 func TestDurableFunctionTakesCallsInBulk(t *testing.T) {

@@ -2,8 +2,10 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -218,7 +220,10 @@ func (g invocationCommands) countCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "count --group NAME", Short: "Count the calls of a group, or wait for them",
 		Long: `Count the asynchronous calls and the queues' messages of a group, by their status. The counts of those
-that have ended last until a day after the group's last one.`,
+that have ended last until a day after the group's last one.
+
+If the token has the read scope, the counts include the group's durable executions. --wait does not wait
+for one that is suspended.`,
 		Example: "  covey invocation count --group acme\n  covey invocation count --group upload-42 --wait -o json",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if group == "" {
@@ -232,6 +237,9 @@ that have ended last until a day after the group's last one.`,
 				count = c.WaitGroup
 			}
 			counts, err := count(cmd.Context(), g.appName, group)
+			if err == nil && counts.Map == nil { // a map counts its own inputs
+				counts, err = g.withExecutions(cmd.Context(), c, counts)
+			}
 			if err != nil {
 				return fmt.Errorf("count the calls of group %q: %w", group, err)
 			}
@@ -246,4 +254,22 @@ that have ended last until a day after the group's last one.`,
 	groupFlag(cmd, &group, "the group to count")
 	cmd.Flags().BoolVar(&wait, "wait", false, "first wait until none of its calls waits or runs")
 	return cmd
+}
+
+// withExecutions returns a group's counts as the console shows them. It returns calls if the group has no executions, or the token may not see them.
+func (g invocationCommands) withExecutions(ctx context.Context, c *client.Client, calls *wire.Group) (*wire.Group, error) {
+	found, err := c.SurveyGroups(ctx, g.appName, wire.GroupQuery{Name: calls.Group})
+	if errors.Is(err, client.ErrDenied) || errors.Is(err, client.ErrNotFound) { // 0.3 has no surveys
+		return calls, nil
+	} else if err != nil {
+		return nil, err
+	}
+	if len(found.Items) == 0 || len(found.Items[0].Executions) == 0 {
+		return calls, nil
+	}
+	group := &found.Items[0]
+	if slices.ContainsFunc(group.Executions, func(x wire.GroupExecutions) bool { return x.More }) {
+		g.say("note: the group has more executions than these counts include")
+	}
+	return new(group.WithExecutions()), nil
 }

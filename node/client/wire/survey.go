@@ -1,6 +1,9 @@
 package wire
 
-import "time"
+import (
+	"strings"
+	"time"
+)
 
 // SurveyQuery selects what a [Survey] counts and lists.
 type SurveyQuery struct {
@@ -106,6 +109,28 @@ type SurveyedGroup struct {
 	// Executions counts those that were started in the group, by function. The other counts leave them out,
 	// except while their code waits for its turn or runs.
 	Executions []GroupExecutions `json:"executions,omitempty"`
+}
+
+// WithExecutions returns the group's counts together with its executions. A stopped one counts as cancelled.
+func (g *SurveyedGroup) WithExecutions() Group {
+	all := g.Group
+	var open, invoking uint64
+	for _, q := range g.Queues {
+		if strings.HasPrefix(q.Queue, "run/") {
+			invoking += q.Unfinished
+		}
+	}
+	for _, x := range g.Executions {
+		open += x.Open
+		all.Succeeded += x.Succeeded
+		all.Failed += x.Failed
+		all.Cancelled += x.Stopped
+		all.Total += x.Succeeded + x.Failed + x.Stopped
+	}
+	suspended := open - min(invoking, open) // the others count through their messages
+	all.Waiting += suspended
+	all.Total += suspended
+	return all
 }
 
 // GroupQueue is the part of a group that one queue holds.

@@ -34,23 +34,16 @@ type groupRow struct {
 
 func newGroupRow(app string, g wire.SurveyedGroup, now time.Time) groupRow {
 	row := groupRow{SurveyedGroup: g, App: app, Drawn: now, State: wire.MapRunning}
-	var open, invoking uint64
+	row.Group = g.WithExecutions()
 	for _, q := range g.Queues {
 		row.Retriable += q.DeadLetters
-		if strings.HasPrefix(q.Queue, "run/") {
-			invoking += q.Unfinished
-		}
 	}
 	for _, x := range g.Executions {
-		open += x.Open
-		row.Done += x.Succeeded + x.Failed + x.Stopped
-		row.Failed += x.Failed
 		row.Retriable += x.Failed
 		row.Uncounted = row.Uncounted || x.More
 	}
-	row.Waiting += open - min(invoking, open) // the others count through their messages
-	row.Done += g.Total - g.Waiting - g.Running
-	row.All = row.Done + row.Waiting + row.Running
+	row.All = row.Total
+	row.Done = row.Total - row.Waiting - row.Running
 	row.Failures = row.Failed
 	if m := g.Map; m != nil {
 		row.Done, row.All, row.Failures, row.State = uint64(m.Succeeded+m.Failed), uint64(m.Total), uint64(m.Failed), m.Status
