@@ -52,6 +52,7 @@ nav:
           - Python: guides/python.md
           - Tasks in Python: guides/python-tasks.md
           - JavaScript: guides/nodejs.md
+          - Tasks in JavaScript: guides/nodejs-tasks.md
           - Web apps: guides/web-apps.md
           - From a Go service: guides/go-service.md
           - Any program, WebAssembly: guides/exec.md
