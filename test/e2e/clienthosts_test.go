@@ -51,6 +51,11 @@ func TestIntegrationClientsWorkInsideHosts(t *testing.T) {
 				t.Run(title, func(t *testing.T) { conform(sdkUser{t, d}) })
 			}
 			t.Run("at once", func(t *testing.T) { conformAtOnce(sdkUser{t, d}) })
+			if name == "next" || strings.HasPrefix(name, "esbuild") {
+				u := sdkUser{t, d}
+				id := must[string](u, op("submit", fields{"n": 1}).on("declared", ""))
+				u.want(op("wait", id).on("declared", ""), fields{"n": 1})
+			}
 		})
 	}
 }

@@ -2,8 +2,11 @@ package e2e
 
 import (
 	"fmt"
+	"os"
+	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/covey-dev/covey/node/client/wire"
@@ -11,7 +14,8 @@ import (
 )
 
 // This is the conformance suite of the clients. One list of cases runs against Go's caller and the Python and npm
-// packages over TLS, against those packages inside a function, and against their fakes. clientfaults_test.go adds the faults.
+// packages over TLS, against those packages inside a function, and against their fakes.
+// The callee is first a function, and then a task. clientfaults_test.go adds the faults.
 
 const day = 24 * 3600
 
@@ -23,6 +27,8 @@ var conformanceCases = map[string]func(sdkUser){
 
 // outsideClients are those that talk to a cluster over HTTP.
 var outsideClients = []string{"go", "python", "python-async", "python-copy", "typescript"}
+
+var allClients = slices.Concat(outsideClients, []string{"inside-python", "inside-node", "python-fake", "typescript-fake"})
 
 // clientCluster is a cluster with the app in testdata/clients.
 type clientCluster struct {
@@ -53,16 +59,8 @@ func TestIntegrationClientsConform(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	c := newClientCluster(t, 1)
-	for _, name := range slices.Concat(outsideClients, []string{"inside-python", "inside-node", "python-fake", "typescript-fake"}) {
-		t.Run(name, func(t *testing.T) {
-			d := insideDriver(c.client(), name)
-			if !strings.HasPrefix(name, "inside-") {
-				d = c.start(t, name, c.at()...)
-			}
-			for title, conform := range conformanceCases {
-				t.Run(title, func(t *testing.T) { conform(sdkUser{t, d}) })
-			}
-		})
+	for _, name := range allClients {
+		t.Run(name, func(t *testing.T) { c.conform(t, name) })
 	}
 	t.Run("lost answers", func(t *testing.T) { testLostAnswers(t, c) })
 	t.Run("merging", func(t *testing.T) { testMerging(t, c) })
@@ -76,7 +74,40 @@ func TestIntegrationClientsConform(t *testing.T) {
 	t.Run("login", func(t *testing.T) { testLogin(t, c) })
 	t.Run("scopes", func(t *testing.T) { testScopes(t, c) })
 	t.Run("gunicorn", func(t *testing.T) { testGunicorn(t, c) })
+	t.Run("tasks", func(t *testing.T) {
+		c.turnCalleesIntoTasks(t)
+		var all sync.WaitGroup // t.Parallel would make them wait for the slots of other tests
+		for _, name := range allClients {
+			all.Go(func() { t.Run(name, func(t *testing.T) { c.conform(t, name, "CALLEE=task") }) })
+		}
+		all.Wait()
+	})
 	t.Run("trust", func(t *testing.T) { testTrust(t, c) }) // last, because it rotates the CA
+}
+
+// conform runs all cases with one client.
+func (c clientCluster) conform(t *testing.T, name string, env ...string) {
+	d := insideDriver(c.client(), name)
+	if !strings.HasPrefix(name, "inside-") {
+		d = c.start(t, name, append(c.at(), env...)...)
+	}
+	for title, conform := range conformanceCases {
+		t.Run(title, func(t *testing.T) { conform(sdkUser{t, d}) })
+	}
+}
+
+// turnCalleesIntoTasks replaces the functions task and task-node with tasks of those names. Earlier cases have left calls waiting for them.
+func (c clientCluster) turnCalleesIntoTasks(t *testing.T) {
+	// A call that names a version would stop the move.
+	must[int](sdkUser{t, goDriver(t, c.at())}, op("cancel").on("select", "").with(fields{"function": "task:1", "status": "waiting"}))
+	dir := t.TempDir()
+	check(t, os.CopyFS(dir, os.DirFS("testdata/clients")))
+	text, err := os.ReadFile(dir + "/covey.yaml")
+	check(t, err)
+	text = regexp.MustCompile(`(?m)^  task(-node)?: .*\n`).ReplaceAll(text, nil)
+	text = append(text, "  pool: {folder: node, runtime: nodejs, handler: 'tasks:driver'}\n"...)
+	check(t, os.WriteFile(dir+"/covey.yaml", text, 0o644))
+	c.covey("deploy", "--yes", dir, "--data-dir", c.nodes[0].dir)
 }
 
 func (u sdkUser) submit(payload, options fields) string {

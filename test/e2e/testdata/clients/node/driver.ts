@@ -1,11 +1,14 @@
 // Performs the steps of the conformance suite with the npm package. See clients_test.go for the format.
-// As a program it takes a mode: cluster or fake. As a module it has the functions `task` and `inside`.
+// As a program it takes a mode: cluster or fake. As a module it has the functions `task` and `inside`, and declares the first as tasks too.
 import { createInterface } from 'node:readline';
+import { setTimeout as sleep } from 'node:timers/promises';
 import * as covey from 'covey';
 
 type Fields = Record<string, unknown>;
 type Step = { n: number; on?: string; name?: string; op: string; args?: unknown[]; options?: Fields };
-type Task = { progress?: unknown; needs?: string; crash?: string; status?: number; record?: string; attribute?: string; steps?: Step[] };
+type Task = {
+	progress?: unknown; needs?: string; crash?: string; status?: number; headers?: number; sleep?: number; record?: string; attribute?: string; steps?: Step[];
+};
 type Methods = Record<string, (...args: unknown[]) => unknown>;
 
 export const task: covey.Handler<Task> = async (event, context) => {
@@ -21,6 +24,12 @@ export const task: covey.Handler<Task> = async (event, context) => {
 	if (event.status) {
 		context.setStatus(event.status);
 	}
+	for (let n = 0; event.headers && n < event.headers; n++) {
+		context.setAttribute(`x-detail-${n}`, 'x'.repeat(60_000 / event.headers));
+	}
+	if (event.sleep) {
+		await sleep(event.sleep * 1000, undefined, { signal: context.signal });
+	}
 	if (event.steps) {
 		const outcomes = [];
 		for (const step of event.steps) {
@@ -34,6 +43,10 @@ export const task: covey.Handler<Task> = async (event, context) => {
 	context.setContentType('application/json');
 	return JSON.stringify(event.attribute ? context.attributes[event.attribute] : event);
 };
+
+const declared = covey.task('task', task);
+covey.task('task-node', task);
+const subjects = { ...covey, declared: () => declared };
 
 const camel = (name: string) => name.replace(/_(.)/g, (_, letter) => letter.toUpperCase());
 
@@ -61,7 +74,7 @@ export async function inside(step: Step): Promise<Fields> {
 	}
 	try {
 		const options = optionsOf(step.options ?? {});
-		const subject = step.on ? (covey as unknown as Methods)[step.on](step.on === 'select' ? options : step.name) : covey;
+		const subject = step.on ? (subjects as unknown as Methods)[step.on](step.on === 'select' ? options : step.name) : covey;
 		const value = await (subject as Methods)[camel(step.op)](...step.args ?? [], options);
 		if (step.op !== 'list') {
 			return { value: plain(value) };
@@ -81,7 +94,8 @@ export async function inside(step: Step): Promise<Fields> {
 
 const mode = process.argv[2];
 if (mode === 'fake') {
-	covey.fakeCluster({ functions: { task }, sources: ['table/notes', 'bucket/files', 'queue/mail', 'queue/chores', 'topic/news'] });
+	const functions: Record<string, covey.Handler> = process.env.CALLEE === 'task' ? {} : { task };
+	covey.fakeCluster({ functions, sources: ['table/notes', 'bucket/files', 'queue/mail', 'queue/chores', 'topic/news'] });
 }
 if (mode === 'fake' || mode === 'cluster') {
 	createInterface({ input: process.stdin }).on('line', async (line) => {

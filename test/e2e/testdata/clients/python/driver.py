@@ -8,6 +8,7 @@ import concurrent.futures
 import contextlib
 import json
 import multiprocessing
+import os
 import sys
 import time
 
@@ -108,6 +109,10 @@ async def main(mode):
 if __name__ == "__main__":
     import covey.testing
 
-    fake = covey.testing.Cluster({"task": task}, ["table/notes", "bucket/files", "queue/mail", "queue/chores", "topic/news"])
+    functions = {"task": task}
+    if os.environ.get("CALLEE") == "task":
+        functions = {}
+        covey.task(name="task")(lambda event, /: task(event, covey.current()))
+    fake = covey.testing.Cluster(functions, ["table/notes", "bucket/files", "queue/mail", "queue/chores", "topic/news"])
     with fake if sys.argv[1] == "fake" else contextlib.nullcontext():
         asyncio.run(main(sys.argv[1]))
