@@ -6,19 +6,13 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/runtimeinfo"
 	"github.com/covey-dev/covey/project"
 )
 
-// tasksHandler is the handler of a function with tasks, and also the module that it loads unless a list follows.
-const tasksHandler = "tasks"
-
-func servesTasks(handler string) bool {
-	return handler == tasksHandler || strings.HasPrefix(handler, tasksHandler+":")
-}
-
 // nodeTaskFiles returns the paths, without extensions, of the files that a handler "tasks" or "tasks:MODULE,MODULE" loads.
 func (t *target) nodeTaskFiles(handler string) (stems []string, err error) {
-	for module := range strings.SplitSeq(strings.TrimPrefix(handler, tasksHandler+":"), ",") {
+	for module := range strings.SplitSeq(strings.TrimPrefix(handler, runtimeinfo.TasksHandler+":"), ",") {
 		module = strings.TrimSpace(module)
 		stem := t.nodeTaskFile(module)
 		if stem == "" {
@@ -42,7 +36,7 @@ func (t *target) nodeTaskFile(module string) string {
 
 // hasNodeTasks reports whether a function without a handler means to serve tasks. A single file with the usual name may also export a handler.
 func (t *target) hasNodeTasks() bool {
-	if t.nodeTaskFile(tasksHandler) == "" {
+	if t.nodeTaskFile(runtimeinfo.TasksHandler) == "" {
 		return false
 	} else if t.kind != single {
 		return true
