@@ -2,9 +2,11 @@ package nodejs_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -71,6 +73,28 @@ func TestIntegrationTasksOfEveryCopyOfTheSDKAreServed(t *testing.T) {
 	i.wantFailure(t, taskCall("absent", "1"), frame.ErrorUnknownTask, "mail, tidy, resize")
 	if f := i.wantFailure(t, taskCall("mail", "{"), "InvalidInput", "task mail"); !f.Final {
 		t.Error("a payload that is no JSON would be retried")
+	}
+}
+
+func TestIntegrationNodeLearnsEverySettingOfATask(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	i := startTasks(t, "tasks", writeDir(t, map[string]string{"tasks.js": `const { task } = require('covey');
+		task('plain', () => {});
+		task('full', {
+			timeout: 1, attempts: 2, minBackoff: 3, maxBackoff: 4, maxAge: 5, rate: 0.5, maxConcurrency: 6, groupRate: 0.25, groupMaxConcurrency: 7,
+			priority: 'low', job: true, schedule: '0 3 * * *', zone: 'UTC',
+		}, () => {});`}), plugins.ConnConfig{})
+	if _, err := i.conn.Ready(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	want := []frame.Task{{Name: "plain"}, {
+		Name: "full", TimeoutMS: 1, Attempts: 2, MinBackoffMS: 3, MaxBackoffMS: 4, MaxAgeMS: 5, Rate: 0.5, MaxConcurrency: 6, GroupRate: 0.25, GroupMaxConcurrency: 7,
+		Priority: "low", Job: true, Schedule: "0 3 * * *", Zone: "UTC",
+	}}
+	var got []frame.Task
+	if err := json.Unmarshal(i.conn.Tasks(), &got); err != nil || !slices.Equal(got, want) {
+		t.Errorf("got %s, %v", i.conn.Tasks(), err)
 	}
 }
 
