@@ -133,6 +133,7 @@ func (p *pool) markReady(in *instance) {
 		in.sharing = &sharing{idleMemory: in.process.RecentMemory(), ping: make(chan struct{}, 1)}
 	}
 	started := scale.Startup{Concurrency: min(n, cmp.Or(in.plane.MaxWorkers(), n)), Window: 1, Memory: in.roomAbove(in.atReady.Peak)}
+	started.Forks = in.forks() && runtimeinfo.ServesTasks(in.spec.Handler) && !in.spec.Job
 	if in.spec.traits().Code == runtimeinfo.Binary { // Go runs its goroutines on one thread for each CPU
 		started.Threads = p.e.cfg.CPUs
 	}

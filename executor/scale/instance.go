@@ -29,6 +29,7 @@ type Instance struct {
 	computing bool // its start counts in CPU.Starts
 	readyAt   time.Time
 	shared    bool
+	forks     bool // see Startup.Forks
 	window    Window
 	open      bool // it is in instanceSet.open
 
@@ -69,6 +70,8 @@ type Startup struct {
 	Memory int64
 	// Threads is the most threads that compute for its calls, or 0 if each call may have its own.
 	Threads int
+	// Forks means that it serves tasks with a process for each call, so another instance would add neither CPUs nor isolation.
+	Forks bool
 }
 
 // Start adds an instance that is starting. The driver may start one without being asked.
@@ -98,6 +101,7 @@ func (p *Pool) Ready(now time.Time, in *Instance, s Startup) {
 	in.window = Window{ceiling: s.Concurrency, size: s.Window}
 	in.backlog.memory = max(s.Memory, 1)
 	in.backlog.threads = s.Threads
+	in.forks = s.Forks
 	for _, other := range p.instances.all {
 		if other.state == StateReady && other.shared {
 			in.window.Follow(&other.window)

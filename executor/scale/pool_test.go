@@ -221,6 +221,32 @@ func TestCallBehindWebSocketsGetsAnotherInstance(t *testing.T) {
 	}
 }
 
+func TestAnInstanceWithWorkersForTheWholeLimitStaysAlone(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name         string
+		forks, alone bool
+		limit        int
+	}{
+		{"workers for the limit", true, true, 4},
+		{"an event loop", false, false, 4},
+		{"a limit above its workers", true, false, 100},
+		{"no limit", true, false, 0},
+	} {
+		p := NewPool(Limits{CPUs: 2, Share: 2, Concurrency: 64, Queue: 10, Reserved: c.limit})
+		now, in := time.Unix(1, 0), new(Instance)
+		p.Start(in)
+		p.Ready(now, in, Startup{Concurrency: 64, Window: 1, Forks: c.forks})
+		in.Hold(now, 1)
+		for range 3 {
+			p.Arrive(now, &Call{Class: Client})
+		}
+		if decision, _ := p.Next(now); (decision.Start == "") != c.alone {
+			t.Errorf("%s: the decision is %+v, because of %q", c.name, decision, p.Reason())
+		}
+	}
+}
+
 // Two calls that took 4 MiB each have finished. Ten long ones then run in an instance of 256 MiB.
 func TestUnfinishedCallsAreChargedOnlyTheirOwnMemory(t *testing.T) {
 	t.Parallel()

@@ -3,6 +3,7 @@ package scale
 import (
 	"cmp"
 	"math"
+	"slices"
 	"time"
 )
 
@@ -79,7 +80,20 @@ func (p *Pool) decideStarts(now time.Time) (int, Reason) {
 		s.ramping = p.ramping(now, p.queue.next())
 	}
 	p.spread = s.spread()
-	return s.starts()
+	n, reason := s.starts()
+	if n > 0 && reason != ForMinimum && slices.ContainsFunc(p.instances.all, p.suffices) {
+		return 0, Enough
+	}
+	return n, reason
+}
+
+// suffices reports whether an instance has a worker for every call that the concurrency limit allows, and one to lend.
+// A second instance would only double the memory and the database connections that the limit is meant to bound.
+func (p *Pool) suffices(in *Instance) bool {
+	serves := in.state == StateReady && !in.Unhealthy && !in.window.short
+	limit := p.limits.Reserved
+	hasWorkers := in.forks && in.window.ceiling > limit
+	return limit > 0 && serves && hasWorkers
 }
 
 // Limit returns the setting that forbids another instance, or "".
