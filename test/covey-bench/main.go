@@ -193,7 +193,7 @@ type step struct {
 // steps lists all steps. Those on shared nodes come last, so that the others have the machine alone.
 func (b *bench) steps() []step {
 	programs := slices.Concat(b.eachApp("spike", b.spike), b.eachApp("overload", b.overload), b.eachApp("cold", b.cold), b.eachApp("warm", b.warm))
-	return slices.Concat(b.latency(), b.handlers(), b.batchSteps(), paymentSteps(b), b.peerSteps(), linkSteps(b), b.mapSteps(), b.modelSteps(), b.breadthSteps(), programs, []step{
+	return slices.Concat(b.latency(), b.handlers(), b.batchSteps(), paymentSteps(b), b.peerSteps(), b.taskSteps(), linkSteps(b), b.mapSteps(), b.modelSteps(), b.breadthSteps(), programs, []step{
 		b.paths(),
 		{name: "idle", nodes: 3, run: b.idleCost},
 		b.atOnce("go", 5000, 6*time.Second),
