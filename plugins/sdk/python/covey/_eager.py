@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from . import _host
 from ._fake import Cluster
 from ._host import Reply
-from ._tasks import by_name
 
 _cluster = Cluster(eager=True)
 
@@ -26,7 +26,7 @@ class Eager:
 
     def _server(self, op: str, target: str, context: Any) -> Any:
         if op in ("submit", "submit-all", "invoke"):
-            is_ours = target in by_name
+            is_ours = target in _host.tasks
         elif op in ("status", "result", "cancel"):
             is_ours = target in _cluster._by_id
         elif op == "progress":

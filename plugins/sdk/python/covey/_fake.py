@@ -23,7 +23,6 @@ from ._host import Reply, decode_payload, encode, receipt
 from ._options_gen import MAX_DELAY_MILLIS, MAX_GROUP, MAX_KEY, MAX_VERSION_DELAY_MILLIS, OPTIONS, PRIORITIES, STATES
 from ._packed import check_attributes
 from ._stores import Platform
-from ._tasks import Task, by_name
 
 Handler = Callable[[Any, Any], Any]
 
@@ -163,7 +162,7 @@ class Cluster:
         return reply
 
     def _runs_at_once(self, target: str) -> bool:
-        return self._is_eager and isinstance(self._handlers.get(target, by_name.get(target)), Task)
+        return self._is_eager and _is_task(self._handlers.get(target, _host.tasks.get(target)))
 
     def _new(self, target: str, request: Reply) -> Call:
         given = request.attributes
@@ -183,7 +182,7 @@ class Cluster:
 
     def _need(self, op: str, target: str) -> None:
         name = target.partition(":")[0]
-        known = name in self._handlers or name in by_name if op in ("invoke", "submit") else target in self._sources
+        known = name in self._handlers or name in _host.tasks if op in ("invoke", "submit") else target in self._sources
         _require(op not in ("invoke", "submit") or "/" not in target, "a name cannot contain a slash; for another app, write NAME@APP")
         if not known:
             raise NotFound(f"the test's cluster has no {target}")
@@ -381,7 +380,7 @@ class Cluster:
 
     def _handler_of(self, call: Call) -> Handler:
         name = call.target.partition(":")[0]
-        handler = self._handlers.get(name, by_name.get(name))
+        handler = self._handlers.get(name, _host.tasks.get(name))
         if handler is None:
             raise RuntimeError(f"the test runs a call of {call.target}, but has given the Cluster no handler for it")
         return handler
@@ -389,7 +388,7 @@ class Cluster:
     def _execute(self, call: Call, handler: Handler) -> None:
         call.attempts += 1
         try:
-            if isinstance(handler, Task) and not _bridge.has_loop():  # This thread has the test's database transaction.
+            if _is_task(handler) and not _bridge.has_loop():  # This thread has the test's database transaction.
                 call._output = contextvars.Context().run(_answer, call, handler)
             else:
                 # In a thread of its own, an async handler can have a loop even if the test has one.
@@ -403,14 +402,18 @@ class Cluster:
             self._ended.notify_all()
 
 
-def _answer(call: Call, handler: Handler) -> Reply:
+def _is_task(handler: object) -> bool:
+    return _host._is(handler, f"{__package__}._tasks", "Task")
+
+
+def _answer(call: Call, handler: Any) -> Reply:
     given = call._input
     attributes = {**call.attributes, "covey-group": call.group} if call.group else call.attributes
     context = Context(call.id, function=call.target, content_type=given.content_type, attributes=attributes, payload=bytes(given))
     context.trace = given.attributes.get("covey-trace", "")
     _current.set(context)
     raw = getattr(handler, "__covey_raw__", False)
-    if isinstance(handler, Task):
+    if _is_task(handler):
         context.task = handler.name
         output = handler._run(context)
     elif raw:

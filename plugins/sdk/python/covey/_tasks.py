@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Mapping
 from types import GenericAlias
 from typing import Any
 
-from . import _middleware
+from . import _host, _middleware
 from ._calls import module as _module_client
 from ._errors import Error
 from ._host import CallID
@@ -20,8 +20,6 @@ from ._options_gen import PRIORITIES
 from ._parameters import Parameters
 
 _declared: list[Task] = []
-by_name: dict[str, Task] = {}
-"""What a test's cluster runs. Tests may declare a name many times, so this is the task that was last declared or submitted."""
 
 _OPTIONS = frozenset(("group", "priority", "key", "dedup", "replace", "delay", "attributes", "timeout", "retry_id", "client"))
 # The settings, which are the fields of Task in plugins/frame/task.go.
@@ -87,7 +85,7 @@ class Task:
         # The annotations may name classes further down in the module. The copies that options makes share the result.
         self._parameters = functools.cache(lambda: Parameters(self.name, function))
         _declared.append(self)
-        by_name[self.name] = self
+        _host.tasks[self.name] = self
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         return self._function(*args, **kwargs)
@@ -137,7 +135,7 @@ class Task:
         listed: list[dict[str, Any]] = list(calls)
         if not all(isinstance(call, Arguments) for call in listed):
             raise TypeError(f"submit_all takes the results of bind, as in {self.name}.submit_all({self.name}.bind(x) for x in items)")
-        by_name[self.name] = self
+        _host.tasks[self.name] = self
         options = dict(self._options)
         client, attributes = options.pop("client", None), options.pop("attributes", None)
         return client or _module_client, Submission(self.name, listed, options, dict(attributes or {}))
