@@ -60,7 +60,7 @@ func TestEveryTreeIsChargedOrHasAReason(t *testing.T) {
 	t.Parallel()
 	known := []string{
 		"apps", "functions", "deleted", // charged
-		"assignments", "reservations", "estimates", "bound", "holdings", // a few for each row that is charged
+		"assignments", "reservations", "estimates", "bound", "holdings", "tasks", // a few for each row that is charged
 		"members", "removed", "marks", "tokens", "tokenHashes", // only admins and nodes add them
 		"usage", "outcomes", "recent", // their number is limited
 	}

@@ -57,11 +57,14 @@ func TestEveryFunctionSettingIsStoredAndShown(t *testing.T) {
 		Artifacts: []wire.Artifact{{Digest: "sha256:ab", Image: &wire.Image{Reference: "a:1", Layers: []wire.Blob{{Digest: "sha256:cd", Size: 1}}}}},
 	}
 	setAll(t, Function(new(clusterpb.VersionConfig)).Bind(&spec))
+	setAll(t, Task(new(clusterpb.Task)).Bind(&spec.TaskDefaults))
+	spec.Tasks = map[string]wire.TaskSettings{"mail": spec.TaskDefaults}
 	cfg, err := ConfigOf(&spec)
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantSet(t, cfg, "env_names", "sealed_env", "inventory", "network_restricted", "affinity_cookie", "by_hand", "memory_is_default", "timeout_is_default", "pipefail", "strict_results", "inherits_group", "exact_values", "screened")
+	wantSet(t, cfg.GetTaskOverrides()[0])
+	wantSet(t, cfg, "declared_tasks", "env_names", "sealed_env", "inventory", "network_restricted", "affinity_cookie", "by_hand", "memory_is_default", "timeout_is_default", "pipefail", "strict_results", "inherits_group", "exact_values", "screened")
 	cfg.EnvNames, spec.Env["a"] = []string{"a"}, wire.Redacted
 	if diff := cmp.Diff(spec, SpecOf(cfg)); diff != "" {
 		t.Errorf("sent (-) and shown (+) differ:\n%s", diff)
