@@ -12,7 +12,7 @@ import (
 	"github.com/covey-dev/covey/internal/backoff"
 )
 
-// identify returns the member whose key a certificate holds. See docs/adr/0057-members-by-key.md.
+// identify returns the member whose key a certificate holds. See cluster/DESIGN.md.
 func (c *Cluster) identify(leaf *x509.Certificate) (raftgroup.NodeID, error) {
 	node, err := c.creds.Identify(leaf)
 	if err != nil {

@@ -24,7 +24,7 @@ const (
 
 // RotateKEK replaces the key-encryption key, and returns how many values it has sealed again. It
 // runs on a voter, and needs all the others. Every value stays readable if it is interrupted,
-// and the next rotation completes the work. See docs/adr/0034-secrets.md.
+// and the next rotation completes the work. See cluster/DESIGN.md.
 func (c *Cluster) RotateKEK(ctx context.Context) (resealed int, err error) {
 	keys, ok := c.creds.CAKeys()
 	if !ok {

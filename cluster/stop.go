@@ -14,7 +14,7 @@ type stopNotice struct {
 }
 
 // AnnounceStop makes this node drain until its next start. It blocks until the live members know
-// that or have timed out, and needs no quorum. See docs/adr/0069-graceful-stop.md.
+// that or have timed out, and needs no quorum. See cluster/DESIGN.md.
 func (c *Cluster) AnnounceStop(ctx context.Context) {
 	c.stopping.Store(true)
 	c.wakePeers()

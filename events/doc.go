@@ -18,7 +18,7 @@
 // timer, which appends a message at a date.
 //
 // The data of a source or a trigger is named after its incarnation, so a late operation cannot
-// reach a successor of the same name; see SourceName and docs/adr/0097-incarnations.md.
+// reach a successor of the same name; see SourceName and events/store/DESIGN.md.
 //
 // # Guarantees
 //

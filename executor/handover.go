@@ -14,7 +14,7 @@ import (
 )
 
 // This file is about versions with Spec.SingleVersion. Their instances run code for their siblings, so taking one out of
-// service is not enough to end its code. See docs/adr/0118-one-running-version.md.
+// service is not enough to end its code. See docs/internals/platforms.md.
 
 // minHandover is the least time that a handover gets. The engine always takes five seconds.
 const minHandover = 10 * time.Second

@@ -15,7 +15,7 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// This file has what comes before a start's clock. See docs/adr/0116-prepare-before-start.md.
+// This file has what comes before a start's clock. See executor/DESIGN.md.
 
 const (
 	// LongestPreparation bounds fetching, unpacking and compiling a version. A fetch or a compiler that

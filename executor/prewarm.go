@@ -16,7 +16,7 @@ import (
 	"github.com/covey-dev/covey/internal/fsync"
 )
 
-// This file starts instances ahead of their calls, as keepalive.Prewarm decides. See docs/adr/0099-remembered-warmth.md.
+// This file starts instances ahead of their calls, as keepalive.Prewarm decides. See executor/DESIGN.md.
 
 const (
 	// prewarmDivisor lowers the CPU weight of such a start, so that calls come first.

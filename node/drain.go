@@ -69,7 +69,7 @@ func (n *Node) abandon() {
 
 // drain refuses new work where it enters, and waits until the accepted work is done and other
 // nodes have taken over. If calls outlast the timeout, it calls interrupt, which must hand back
-// their events. See docs/adr/0069-graceful-stop.md.
+// their events. See cluster/DESIGN.md.
 func (n *Node) drain(timeout time.Duration, interrupt func()) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()

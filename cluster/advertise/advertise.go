@@ -1,6 +1,6 @@
 // Package advertise chooses the host at which other machines reach a node, and remembers it in
 // the data directory. It does not check that they can: a join does that.
-// See docs/adr/0067-set-up-once.md.
+// See cluster/DESIGN.md.
 package advertise
 
 import (

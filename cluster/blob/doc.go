@@ -21,13 +21,13 @@
 // All periods use the monotonic clock. A daily scrub rereads every file, and quarantines corrupt ones.
 //
 // A blob is lost only if every member says that it has no replica. While any does not
-// respond, the blob is unavailable. See docs/adr/0055-counting-copies.md.
+// respond, the blob is unavailable. See cluster/blob/DESIGN.md.
 //
 // A node with [Config.CacheOnly] is not a member in this sense. It reads and writes through the
 // owners, and other nodes ask it only for what it is writing, or for its cached code.
 //
 // With a [Remote], that store replaces the replicas. Put returns once the blob is there, and the
-// disk is a cache that evicts only what the remote store has. See docs/adr/0041-s3-blob-store.md.
+// disk is a cache that evicts only what the remote store has. See cluster/blob/DESIGN.md.
 //
 // The package does no networking. It calls an injected Transport, whose server side
 // calls the Serve methods.

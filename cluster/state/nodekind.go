@@ -9,7 +9,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// NodeKind says what the cluster may entrust to a node. See docs/adr/0113-ephemeral-nodes.md.
+// NodeKind says what the cluster may entrust to a node. See cluster/DESIGN.md.
 type NodeKind uint8
 
 const (

@@ -6,7 +6,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// This file is about versions with VersionConfig.single_version; see docs/adr/0118-one-running-version.md.
+// This file is about versions with VersionConfig.single_version; see docs/internals/platforms.md.
 
 // IsStateBucket reports whether any version of the app's functions keeps its data in a bucket.
 func (v *View) IsStateBucket(app AppName, bucket string) bool {

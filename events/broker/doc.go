@@ -16,12 +16,12 @@
 //
 // An exclusive lease, which jobs and ordered messages use, also expires on its holder, and
 // earlier than on the leader. A new leader waits out those that may be unreported before it
-// delivers the older messages that need one. See docs/adr/0052-ordered-leases.md.
+// delivers the older messages that need one. See events/broker/DESIGN.md.
 //
 // # Turns
 //
 // The messages of a queue that have the same group and priority form a line. The next message comes from the line
-// of the highest priority that has waited longest for its turn. See docs/adr/0140-groups-take-turns.md.
+// of the highest priority that has waited longest for its turn. See events/broker/DESIGN.md.
 //
 // # Placement
 //

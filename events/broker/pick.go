@@ -10,7 +10,7 @@ import (
 )
 
 // The next message has the highest priority, and is of the group with the fewest running calls. Equal lines take turns. A turn makes
-// one message ready, and passes those that cannot be delivered yet. See docs/adr/0140-groups-take-turns.md.
+// one message ready, and passes those that cannot be delivered yet. See events/broker/DESIGN.md.
 
 const (
 	// scanBatch is the most messages per read, and scanBudget is how many are read before yielding to other work.

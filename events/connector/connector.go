@@ -7,7 +7,7 @@
 //
 // The engines parse what a server sends, and an app chooses its servers. So they do not run in
 // the node, but in one sandboxed process for each connection ([Serve]). The node trusts nothing
-// from that process. See docs/adr/0060-connector-processes.md.
+// from that process. See events/connector/DESIGN.md.
 //
 // The [Manager] runs the consumers. [Broker] sends the operations on a backed queue or
 // stream to its engine, so that producers need not know where it lives.

@@ -13,7 +13,7 @@
 //
 // An acknowledged checkpoint is on a majority of the voters, and every later invocation gets it. Only
 // the newest invocation can checkpoint. A step whose end was not recorded may run again. See
-// docs/adr/0065-durable-executions.md.
+// events/durable/DESIGN.md.
 //
 // Callers authorize requests; the package only checks the permissions of chained calls.
 //

@@ -17,7 +17,7 @@ import (
 	"github.com/covey-dev/covey/internal/errdefs"
 )
 
-// This file moves executions to other versions, and reopens failed ones. See docs/adr/0073-repairing-executions.md.
+// This file moves executions to other versions, and reopens failed ones. See events/durable/DESIGN.md.
 
 // trialWait is how long Repair waits for the end of a trial.
 const trialWait = 45 * time.Second

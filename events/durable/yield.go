@@ -7,7 +7,7 @@ import (
 	"github.com/covey-dev/covey/events/durable/durablepb"
 )
 
-// This file ends invocations without cutting a step. See docs/adr/0073-repairing-executions.md.
+// This file ends invocations without cutting a step. See events/durable/DESIGN.md.
 
 // yieldAfter is the age at which an invocation should end. It leaves time for its running steps.
 const yieldAfter = state.DurableExtension / 4

@@ -5,7 +5,7 @@
 // are trusted, since validation runs inside the daemon. It therefore has limits on its steps
 // and its memory, takes that memory from the caller's budget, and stops with its context.
 // Duplicate names in an object are rejected, since the function might read a different value
-// from the one validated. See docs/adr/0056-strangers.md.
+// from the one validated. See node/api/DESIGN.md.
 package schema
 
 import (

@@ -39,7 +39,7 @@ var bucketNames = [bucketCount]string{
 	"cursors", "items", "dedups", "expiry", "blobs", "garbage", "timers", "lines", "groups", "groupnames", "groupitems", "replaceable",
 }
 
-// fill returns the part of a page that stays in it when it splits. See docs/adr/0088-a-grown-store.md
+// fill returns the part of a page that stays in it when it splits. See events/store/DESIGN.md
 // for the measurements.
 func (b bucket) fill() float64 {
 	switch b {

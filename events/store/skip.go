@@ -10,7 +10,7 @@ import (
 const termBits, dateBits, entryBits = 40, 11, 17
 
 // Skip is the latest jump of a store's counters. It is zero unless the store was restored or recovered.
-// See docs/adr/0098-counters-after-a-restore.md.
+// See cluster/DESIGN.md.
 type Skip struct {
 	// To is below all later positions, sequence numbers and revisions.
 	To uint64

@@ -13,7 +13,7 @@ import (
 // A zone map divides a list or a keyspace into zones of adjacent keys, and counts the entries of each class in each zone.
 // A survey takes its totals from it, and skips the zones that have nothing for its page. The maps are in memory, and only on a
 // replica that is being surveyed. A write only notes its key; the next survey reads that key's zone again.
-// See docs/adr/0151-zone-maps.md.
+// See events/store/DESIGN.md.
 
 const (
 	// zoneSize is the number of entries at which a zone is split.

@@ -7,7 +7,7 @@
 // for exactly one function.
 //
 // The pool also unpacks code archives into the store of package image. Functions share
-// their dependencies, and the bytecode of those, through hard links (ADR 0077). If a
+// their dependencies, and the bytecode of those, through hard links (executor/DESIGN.md). If a
 // runtime can precompile code to bytecode or machine code, [Pool.Prepare] does so in a
 // separate process, and the result is mounted alongside the code.
 //

@@ -23,7 +23,7 @@ import (
 
 // Under version 2, a cgroup has either processes or children with controllers. The daemon must
 // therefore rearrange a cgroup, and it may do that only to one that is its own. See
-// docs/adr/0066-own-cgroup.md.
+// executor/sandbox/DESIGN.md.
 
 // daemonCgroup is the child to which the processes of the daemon's cgroup move.
 const daemonCgroup = "covey-daemon"

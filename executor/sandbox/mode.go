@@ -35,7 +35,7 @@ type mode struct {
 }
 
 // modesFor lists the modes to try, strongest first: one with namespaces, one for machines that deny
-// them, and one without requirements. See docs/adr/0079-sandbox-modes.md.
+// them, and one without requirements. See executor/sandbox/DESIGN.md.
 func modesFor(euid int) []mode {
 	if euid == 0 {
 		return []mode{

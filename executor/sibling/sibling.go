@@ -2,7 +2,7 @@
 //
 // An instance's address names it and its node. The node of a caller knows which function is calling, and
 // says so to the node of the callee, which compares. Nodes believe each other only about functions
-// that they may run. The bytes are neither read nor changed. See docs/adr/0108-siblings.md.
+// that they may run. The bytes are neither read nor changed. See executor/sandbox/DESIGN.md.
 package sibling
 
 import (

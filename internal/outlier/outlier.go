@@ -1,5 +1,5 @@
 // Package outlier finds the nodes on which one version keeps failing. Such a node answers quickly and looks idle, so
-// placement by load alone would favor it. See docs/adr/0050-outlier-ejection.md.
+// placement by load alone would favor it. See scheduler/DESIGN.md.
 //
 // The package has no clock, goroutines or locks. Times are nanoseconds since any fixed moment.
 //

@@ -1,6 +1,6 @@
 // Package sender works out who sent an HTTP request, and with which scheme and host. The server
 // does that once, with [Proxies.Resolve]. All other code calls [Of] and reads Request.Host, and never
-// looks at the connection or at a forwarding header. See docs/adr/0085-one-reading.md.
+// looks at the connection or at a forwarding header. See node/api/DESIGN.md.
 package sender
 
 import (

@@ -59,6 +59,7 @@ func TestEventsAreThoseOfTheRoutesGateway(t *testing.T) {
 		v2Paths           = `[rawPath,requestContext.http.path]`
 		query             = "/q?n=one&n=two&plus=a+b&escaped=a%2Bb&empty="
 		report            = "github.com/"
+		ourRule           = "docs/internals/platforms.md"
 	)
 	for _, c := range []struct{ source, settings, target, contentType, fields, want string }{
 		{proxyRecord, rest, "/value/", "", paths, `["/{proxy+}","/value/","value"]`},
@@ -93,9 +94,9 @@ func TestEventsAreThoseOfTheRoutesGateway(t *testing.T) {
 		{awsGuide, url + `,"event_route":"$default"`, "/map/1.png", "", `[rawPath,routeKey,pathParameters]`, `["/map/1.png","$default"]`},
 		{awsGuide, rest + `,"event_route":"ANY /{all+}"`, "/files", "", `[resource,pathParameters]`, `["/{all+}",{"all":"files"}]`},
 
-		{"ADR 0105", v2, "/a%3Fb%23c%2561%0A%20", "", `rawPath`, `"/a%3Fb%23c%2561%0A%20"`},
-		{"ADR 0105", rest, "///files", "", `[requestContext.path,headers.X-Forwarded-Prefix]`, `["/files","/app/default"]`},
-		{"ADR 0105", `"payload":"1.0"`, "/a%20b/", "", paths, `["/{proxy+}","/a%20b/","a b/"]`},
+		{ourRule, v2, "/a%3Fb%23c%2561%0A%20", "", `rawPath`, `"/a%3Fb%23c%2561%0A%20"`},
+		{ourRule, rest, "///files", "", `[requestContext.path,headers.X-Forwarded-Prefix]`, `["/files","/app/default"]`},
+		{ourRule, `"payload":"1.0"`, "/a%20b/", "", paths, `["/{proxy+}","/a%20b/","a b/"]`},
 	} {
 		g, _ := newGateway(t, c.settings, "/files", "/{proxy+}")
 		header := []string{"X-Twice", "1", "X-Twice", "2", "Cookie", "a=1; b=2", "Content-Type", c.contentType}

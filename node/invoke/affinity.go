@@ -16,7 +16,7 @@ const tagStart = "~covey~"
 
 // session is what a web request says about its instance. The client carries a tag,
 // VERSION.NODE.INSTANCE, so the nodes share no state. A forged tag selects only among the
-// instances that the request could reach anyway. See docs/adr/0064-sessions.md.
+// instances that the request could reach anyway. See scheduler/DESIGN.md.
 type session struct {
 	// header is the canonical name of the header that affinity follows, or empty for the cookie.
 	header string

@@ -17,7 +17,7 @@ import (
 // switchTimeout is how long a step of a rotation waits for the running nodes to get their certificates.
 const switchTimeout = 15 * time.Second
 
-// CA rotates the cluster's CA. It is safe for concurrent use. See docs/adr/0057-members-by-key.md.
+// CA rotates the cluster's CA. It is safe for concurrent use. See cluster/DESIGN.md.
 type CA struct {
 	cluster *cluster.Cluster
 	uses    *query.Query[struct{}, caUse]

@@ -4,7 +4,7 @@
 // It builds each request anew. The function supplies an operation and its input; the connection and a
 // table of AWS's endpoints decide the host, the region and the key. The key is stored sealed, and no
 // response or error contains it. The caller authenticates the function and checks its permission.
-// See docs/adr/0106-passing-services-on.md.
+// See docs/internals/platforms.md.
 package passon
 
 import (

@@ -4,7 +4,7 @@
 // estimate; package assign decides what to store. Each executor then prewarms its share. A node that is about
 // to stop or drain also asks its successors directly, which needs no quorum.
 //
-// No call waits for any of this. See docs/adr/0099-remembered-warmth.md.
+// No call waits for any of this. See executor/DESIGN.md.
 package warm
 
 import (

@@ -130,10 +130,10 @@ nav:
   - Internals:
       - architecture.md
       - internals/scheduling.md
-      - internals/scheduling-workloads.md
       - internals/scaling.md
       - internals/gossip.md
       - internals/raft.md
+      - internals/platforms.md
       - internals/benchmarks.md
-      - Design decisions: adr/README.md
+      - Design notes: adr/README.md
       - contributing.md

@@ -1,7 +1,7 @@
 // Package host runs Azure function apps. It matches routes, checks keys, and connects bindings to
 // Covey's sources. A worker in Node.js or Python runs the functions, and Microsoft's library converts their values.
 //
-// It does not serve the API of any of Azure's services. See docs/adr/0110-azure-functions.md.
+// It does not serve the API of any of Azure's services. See docs/internals/platforms.md.
 package host
 
 import (

@@ -2,7 +2,7 @@
 // it as the instance's web server, and turns Covey's events into those of Workers.
 //
 // It stores nothing itself. The engine contains KV, R2, D1 and Durable Objects, and the instances of a function form one
-// of its clusters, whose state is in a Covey bucket. See docs/adr/0107-workerd.md.
+// of its clusters, whose state is in a Covey bucket. See docs/internals/platforms.md.
 package workerd
 
 import (

@@ -66,7 +66,7 @@ func TestOtherSystemsAreToldToUseACluster(t *testing.T) {
 }
 
 // TestHostedRuntimesStartEarly guards the start time and the memory of instances. If it fails,
-// see docs/adr/0047-hosted-runtimes.md.
+// see plugins/DESIGN.md.
 func TestHostedRuntimesStartEarly(t *testing.T) {
 	t.Parallel()
 	const maxBytes = 1900 << 10

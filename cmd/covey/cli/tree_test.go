@@ -48,7 +48,7 @@ func TestQuotedCommandsExist(t *testing.T) {
 	root.AddCommand(&cobra.Command{Use: "host-runtime"}) // package hosted takes it before cobra runs
 	repo, checked := os.DirFS("../../.."), 0
 	err := fs.WalkDir(repo, ".", func(name string, entry fs.DirEntry, err error) error {
-		if slices.Contains([]string{".git", "build", "docs/adr", "test"}, name) && entry.IsDir() {
+		if slices.Contains([]string{".git", "build", "test"}, name) && entry.IsDir() {
 			return fs.SkipDir
 		}
 		if err != nil || !slices.Contains([]string{".go", ".md", ".yml", ".tmpl"}, path.Ext(name)) {

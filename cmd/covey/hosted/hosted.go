@@ -4,7 +4,7 @@
 // The runtime takes over while packages are still being initialized, so that an instance does
 // not pay for the daemon and the command line. Of the packages whose imports are ready, Go
 // initializes the one whose path sorts first. This one therefore runs right after its own
-// imports, which must stay few. See docs/adr/0047-hosted-runtimes.md.
+// imports, which must stay few. See plugins/DESIGN.md.
 package hosted
 
 import "os"

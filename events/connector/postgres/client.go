@@ -6,7 +6,7 @@
 // server. A new leader skips what the server sends again, so each change is copied once.
 //
 // The leader also watches the catalog, for all that the log does not show: primary keys, and tables
-// that have come, gone, or become unsafe to publish. See docs/adr/0061-postgres-catalog.md.
+// that have come, gone, or become unsafe to publish. See events/connector/DESIGN.md.
 package postgres
 
 import (

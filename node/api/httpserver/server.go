@@ -1,6 +1,6 @@
 // Package httpserver serves HTTP with limits on connections and slow clients, and drains
 // gracefully. Small HTTP/1.1 requests take a fast path that bypasses net/http's
-// server (docs/adr/0014-http-fast-path.md).
+// server (node/api/DESIGN.md).
 package httpserver
 
 import (

@@ -2,7 +2,7 @@
 // sees, and it is the reverse proxy in front of web apps.
 //
 // The proxy's transport is an ordinary call, so placement, limits and metering apply. It
-// does not route or authenticate. See docs/adr/0028-web-apps.md.
+// does not route or authenticate. See node/api/DESIGN.md.
 package proxy
 
 import (

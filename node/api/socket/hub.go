@@ -1,7 +1,7 @@
 // Package socket holds the WebSockets of routes, so that no instance has to, and reaches them from any node.
 //
 // The node that accepts a connection keeps it until it closes. A connection's ID names that node, so there
-// is no table to replicate. The package neither authorizes nor calls functions. See docs/adr/0093-websockets.md.
+// is no table to replicate. The package neither authorizes nor calls functions. See node/api/DESIGN.md.
 package socket
 
 import (

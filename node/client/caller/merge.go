@@ -15,7 +15,7 @@ import (
 const linger = 5 * time.Millisecond
 
 // merger lets the submissions that arrive during a request to their function share the next one.
-// See docs/adr/0150-merged-submissions.md. Its zero value is ready.
+// See plugins/DESIGN.md. Its zero value is ready.
 type merger struct {
 	mu sync.Mutex // guards these fields, and those of each line and batch until that is sent
 	// lines has the functions with a request in flight.

@@ -38,7 +38,7 @@ const (
 )
 
 // Scheduler takes the scheduled backups that fall to this node, and changes the schedule. See
-// docs/adr/0054-scheduled-backups.md. It is safe for concurrent use.
+// node/ops/DESIGN.md. It is safe for concurrent use.
 type Scheduler struct {
 	writer  *Writer
 	cluster *cluster.Cluster

@@ -3,7 +3,7 @@
 // A certificate is part of its domain's record in the replicated state, with the private
 // key sealed. Every node keeps an opened copy in memory, so handshakes need neither a
 // quorum nor the CA. The control leader orders certificates with ACME, and any node
-// answers the CA's challenges (docs/adr/0029-domains.md).
+// answers the CA's challenges (node/api/DESIGN.md).
 package certs
 
 import (

@@ -1,7 +1,7 @@
 // Package console serves the web console: HTML from Go templates, which htmx refreshes.
 //
 // The console is a client of the API, and calls it with the token of the person who signed in.
-// It therefore has exactly that token's rights. See docs/adr/0037-console.md.
+// It therefore has exactly that token's rights. See node/ops/DESIGN.md.
 package console
 
 import (

@@ -73,7 +73,7 @@ func (in *Inspector) fullAccounts(stored map[string]wire.Storage, streams []*eve
 	return alerts
 }
 
-// hasStateBucket reports whether a function keeps its data in an account. See docs/adr/0108-siblings.md.
+// hasStateBucket reports whether a function keeps its data in an account. See docs/internals/platforms.md.
 func hasStateBucket(view *state.View, account state.AppName) bool {
 	for _, app := range view.AllApps() {
 		if view.Account(app.Name) != account {

@@ -3,7 +3,7 @@
 // Each instance gets an access key, and the cluster's public URL as its endpoint, so the URLs
 // that it presigns work outside. Its connections to that URL, to the API ports of nodes and to
 // the host names of AWS's services end here instead, where they reach only the AWS APIs and the
-// app's own routes. See docs/adr/0031-aws-inside-functions.md.
+// app's own routes. See docs/internals/platforms.md.
 package intercept
 
 import (

@@ -19,7 +19,7 @@ var engineKey = regexp.MustCompile(`(?:^|/)v1/(?:nodes/[0-9a-f]+\.(?:json|probe)
 // pile up snapshots until none fits, and the database would never open again.
 const logRefusalDelay = 3 * time.Second
 
-// run runs an operation, and sees to it that workerd's databases stay readable at the quota. See docs/adr/0108-siblings.md.
+// run runs an operation, and sees to it that workerd's databases stay readable at the quota. See docs/internals/platforms.md.
 func (c *call) run(operation func(*call) error) error {
 	if c.r.Method == http.MethodGet {
 		return operation(c)

@@ -1,4 +1,4 @@
-// Gives AWS's durable execution SDK a client that sends checkpoints on the instance's socket. See docs/adr/0065-durable-executions.md.
+// Gives AWS's durable execution SDK a client that sends checkpoints on the instance's socket. See events/durable/DESIGN.md.
 'use strict';
 
 const { createHash, createHmac, randomUUID } = require('node:crypto');

@@ -1,6 +1,6 @@
 // Keeps AWS's durable execution SDK from beginning a step once Covey has sent the operation "covey-hold".
 // In a trial, it also makes a check that the SDK lacks.
-// The runtimes load this for durable functions only. See docs/adr/0073-repairing-executions.md.
+// The runtimes load this for durable functions only. See events/durable/DESIGN.md.
 'use strict';
 
 const dayMs = 24 * 60 * 60 * 1000;

@@ -1,4 +1,4 @@
-// Lets the submissions that arrive during a request to their function share the next one. See docs/adr/0150-merged-submissions.md.
+// Lets the submissions that arrive during a request to their function share the next one. See plugins/DESIGN.md.
 'use strict';
 
 // A test's fake timers replace only the global ones.

@@ -235,7 +235,7 @@ class Operation {
 	}
 
 	/**
-	 * Repeats a call, which may have gone alone or in a merged request. See docs/adr/0150-merged-submissions.md.
+	 * Repeats a call, which may have gone alone or in a merged request. See plugins/DESIGN.md.
 	 * @type {(id: string) => Promise<Receipt | Error>}
 	 */
 	async submitAgain(id) {

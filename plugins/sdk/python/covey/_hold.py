@@ -2,7 +2,7 @@
 
 From then on, the function also cannot catch the error that it does not fit its history.
 It also ends the waits of the SDK's checkpoint thread, which are long beside a local commit.
-The runtimes load this for durable functions only. See docs/adr/0073-repairing-executions.md.
+The runtimes load this for durable functions only. See events/durable/DESIGN.md.
 """
 
 import contextlib

@@ -1,4 +1,4 @@
-"""Lets the submissions that arrive during a request to their function share the next one. See docs/adr/0150-merged-submissions.md.
+"""Lets the submissions that arrive during a request to their function share the next one. See plugins/DESIGN.md.
 
 The calls of one request are a batch. The first of its callers sends it, and the others wait for their outcomes.
 If the sender is cancelled or interrupted, the next caller takes over. A batch keeps its ids, so that is safe at any time.

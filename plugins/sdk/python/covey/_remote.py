@@ -179,7 +179,7 @@ class _Operation:
             return [_failure_of(err, id_) for id_ in ids]
 
     async def _submit_again(self, id_: str) -> Reply | Error:
-        """Repeat a call, which may have gone alone or in a merged request. See docs/adr/0150-merged-submissions.md."""
+        """Repeat a call, which may have gone alone or in a merged request. See plugins/DESIGN.md."""
         if len(self.body) <= MAX_BODY and "covey-dedup" not in self.options:
             self.options["covey-dedup"] = "id:" + id_  # A node gives this key to a call that goes alone.
             try:

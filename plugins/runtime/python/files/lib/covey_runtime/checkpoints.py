@@ -1,7 +1,7 @@
 """Gives AWS's durable execution SDK a client that sends checkpoints on the instance's socket.
 
 boto3 is then imported only if a request needs HTTP. An SDK of another shape keeps its own client.
-See docs/adr/0065-durable-executions.md.
+See events/durable/DESIGN.md.
 """
 
 from __future__ import annotations

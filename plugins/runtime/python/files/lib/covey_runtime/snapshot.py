@@ -1,6 +1,6 @@
 """The setting preload: the supervisor imports the function, and its workers are forks of the result.
 
-The runtime lambda uses this too. See docs/adr/0100-preload.md.
+The runtime lambda uses this too. See plugins/DESIGN.md.
 """
 
 import atexit
