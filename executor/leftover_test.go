@@ -166,7 +166,7 @@ func TestCallerThatLeavesAsItIsAdmittedLeavesNothing(t *testing.T) {
 		for range 64 { // await sees either first
 			turn := make(chan error, 1)
 			l.mu.Lock()
-			l.queue = append(l.queue, turn)
+			l.queue = append(l.queue, queuedCall{turn: turn})
 			l.mu.Unlock()
 			l.serve()
 			if err := l.await(gone, time.Time{}, time.Minute, turn); err == nil {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -84,9 +83,6 @@ func (v *Version) IsJob() bool { return v.Config.GetJob() || v.Task.GetJob() }
 
 // Timeout returns the invocation timeout.
 func (v *Version) Timeout() time.Duration {
-	if v.Task.GetJob() && v.TimeoutIsDefault() {
-		return DefaultJobTimeout
-	}
 	return time.Duration(cmp.Or(v.Task.GetTimeoutMs(), v.Config.GetTimeoutMs())) * time.Millisecond
 }
 
@@ -202,7 +198,7 @@ func (v *View) taskTriggers(f *Function) []*clusterpb.Trigger {
 	})
 }
 
-// longestTimeout returns the longest timeout of a configuration and its tasks, apart from the default of a task that is a job.
+// longestTimeout returns the longest timeout of a configuration and its tasks.
 func longestTimeout(cfg *clusterpb.VersionConfig) uint64 {
 	longest := cfg.GetTimeoutMs()
 	for _, t := range TasksOf(cfg) {
@@ -220,9 +216,8 @@ func (p *problems) tasks(cfg *clusterpb.VersionConfig) {
 			continue
 		}
 		for i, t := range tasks {
-			if err := CheckFunctionName(FunctionName(t.GetName())); err != nil {
-				p.check(false, "task%s", strings.TrimPrefix(err.Error(), "function"))
-			}
+			err := CheckFunctionName(FunctionName(t.GetName()))
+			p.check(err == nil, "a task is named like a function: %v", err)
 			p.check(i == 0 || tasks[i-1].GetName() < t.GetName(), "two tasks have the name %q", clip(t.GetName()))
 		}
 	}

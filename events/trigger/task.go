@@ -8,7 +8,6 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/dispatch"
-	"github.com/covey-dev/covey/node/client/wire"
 )
 
 // A task's settings apply to each queue that calls it, wherever the queue's trigger has a default.
@@ -18,12 +17,6 @@ const NoSchedule = "none"
 
 // ScheduleName returns the name of the trigger that runs a task on its schedule.
 func ScheduleName(task string) string { return fmt.Sprintf("%.54s.schedule", task) }
-
-// ScheduleOf returns that trigger, and whether the task has one.
-func ScheduleOf(task *clusterpb.Task) (wire.TriggerSpec, bool) {
-	spec := wire.TriggerSpec{Function: task.GetName(), Schedule: task.GetSchedule(), Zone: task.GetZone(), Input: "null"}
-	return spec, spec.Schedule != "" && spec.Schedule != NoSchedule
-}
 
 // taskOf returns the settings of the task that a trigger calls, or nil.
 func taskOf(view *state.View, t *clusterpb.Trigger) *clusterpb.Task {

@@ -124,7 +124,7 @@ func (s *shop) release(p *Plan) {
 // rollback returns the release that it has restored, or 0 if there is no earlier one.
 func (s *shop) rollback(to uint64) uint64 {
 	s.t.Helper()
-	if to == 0 && scope{}.previous(s.View().Releases("shop")) == nil {
+	if to == 0 && (scope{}).previous(s.View().Releases("shop")) == nil {
 		return 0
 	}
 	p, err := PlanRollback(s.situation(), wire.AppRollback{To: to})

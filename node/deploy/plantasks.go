@@ -49,7 +49,7 @@ func (p *planner) taskSchedules(spec *wire.AppSpec) map[string]wire.TriggerSpec 
 	schedules := map[string]wire.TriggerSpec{}
 	for function, number := range p.Versions {
 		for _, task := range p.Version(function, number).Tasks {
-			if schedule, ok := trigger.ScheduleOf(task.Task); ok {
+			if schedule, ok := scheduleOf(task.Task); ok {
 				schedules[trigger.ScheduleName(task.Task.GetName())] = schedule
 			}
 		}

@@ -33,9 +33,12 @@ func (d *Deployer) declareTasks(cfg *clusterpb.VersionConfig, checked Checked, l
 	}
 	tasks, err := appconfig.ParseTasks(checked.Tasks)
 	cfg.DeclaredTasks = tasks
-	if d.FunctionTimeout > 0 {
-		for _, t := range tasks {
-			t.TimeoutMs = 0
+	for i, applied := range state.TasksOf(cfg) {
+		lacksTimeout := applied.GetTimeoutMs() == 0 && cfg.GetTimeoutIsDefault()
+		if d.FunctionTimeout > 0 {
+			tasks[i].TimeoutMs = 0
+		} else if applied.GetJob() && lacksTimeout { // the default is stored, so that all replicas agree on it
+			tasks[i].TimeoutMs = uint64(state.DefaultJobTimeout.Milliseconds())
 		}
 	}
 	if err = errors.Join(err, appconfig.CheckTasks(cfg), checkSchedules(cfg)); err != nil {
@@ -44,10 +47,16 @@ func (d *Deployer) declareTasks(cfg *clusterpb.VersionConfig, checked Checked, l
 	return nil
 }
 
+// scheduleOf returns the trigger that runs a task on its schedule, and whether the task has one.
+func scheduleOf(task *clusterpb.Task) (wire.TriggerSpec, bool) {
+	spec := wire.TriggerSpec{Function: task.GetName(), Schedule: task.GetSchedule(), Zone: task.GetZone(), Input: "null"}
+	return spec, spec.Schedule != "" && spec.Schedule != trigger.NoSchedule
+}
+
 func checkSchedules(cfg *clusterpb.VersionConfig) error {
 	var errs errdefs.Problems
 	for _, t := range state.TasksOf(cfg) {
-		if spec, ok := trigger.ScheduleOf(t); ok {
+		if spec, ok := scheduleOf(t); ok {
 			_, err := trigger.Parse("", trigger.ScheduleName(t.GetName()), spec.Function, setting.StructOf(&spec))
 			errs.Check(err == nil, "task %.80s: %w", t.GetName(), err)
 		}

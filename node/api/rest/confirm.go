@@ -1,7 +1,6 @@
 package rest
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -55,7 +54,10 @@ func (c *Request) checkLosses(cmd *clusterpb.Command) error {
 		return err
 	}
 	risk, err := c.router.StrandedCalls(c.R.Context(), before, after, AppOf(c.R))
-	return cmp.Or(err, c.RefuseUnconfirmed(risk))
+	if err != nil {
+		return err
+	}
+	return c.RefuseUnconfirmed(risk)
 }
 
 // checkRisks refuses a command that would open a guarded route or delete data, unless the client has confirmed that.
