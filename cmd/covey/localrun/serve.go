@@ -138,7 +138,13 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request, call *Call) error 
 	if err != nil {
 		return fmt.Errorf("read event: %w", err)
 	}
-	req := new(plugins.NewCall(call.RequestID, s.project.App, s.project.Name, r.Header.Get("Content-Type"), body))
+	name := s.project.Name
+	if len(version.Tasks) > 0 {
+		if name = strings.TrimPrefix(r.URL.Path, "/"); version.Entry(state.FunctionName(name)) == nil {
+			return rest.Error(http.StatusNotFound, wire.CodeNotFound, "the path must name a task, as in /"+string(version.Tasks[0].Name()))
+		}
+	}
+	req := new(plugins.NewCall(call.RequestID, s.project.App, name, r.Header.Get("Content-Type"), body))
 	req.Trace = r.Header.Get("Traceparent")
 	req.Attributes = attributes(r)
 	resp, err := s.node.Invoke(r.Context(), req)
