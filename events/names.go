@@ -45,6 +45,8 @@ const (
 	KindResult Kind = "result"
 	// KindProgress holds what the handlers of asynchronous calls have reported, by request ID.
 	KindProgress Kind = "progress"
+	// KindAlias holds the ID of the call that stands for each duplicate from an outbox, by the duplicate's ID.
+	KindAlias Kind = "alias"
 	// KindMap holds what each map has reported of its run, by its group.
 	KindMap Kind = "map"
 	// KindLog holds the last log lines of the events and asynchronous calls that have failed for good.
@@ -52,6 +54,8 @@ const (
 	// KindLastRun holds the position of each trigger that creates its own events, by its name.
 	// For a schedule, that is the time of its last run.
 	KindLastRun Kind = "lastrun"
+	// KindMoved holds the keys of the rows that were last moved from an outbox, by its connection.
+	KindMoved Kind = "moved"
 	// KindUpload holds the parts of incomplete multipart uploads.
 	KindUpload Kind = "upload"
 	// KindCode holds the code that an app has uploaded but not yet deployed, by digest.

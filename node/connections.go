@@ -18,6 +18,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/internal/egress"
+	"github.com/covey-dev/covey/node/api/submission"
 	"github.com/covey-dev/covey/node/passon"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -44,6 +45,7 @@ func (n *Node) openConnections(out *egress.Client) (err error) {
 		Process: func(ctx context.Context, w *events.Work) ([]*eventspb.Settle, error) {
 			return n.dispatch.Process(ctx, w)
 		},
+		DecodeRow: submission.FromRow, Calls: func() connector.Calls { return n.async },
 		Policy: n.triggers.Policy, Store: n.events, Blobs: contentStore{n.quotas}, Logger: n.cfg.Logger, Registerer: n.registry,
 	})
 	n.onClose("connections", n.connected.Manager.Close)

@@ -75,6 +75,8 @@ type Source struct {
 	Remote     string `protobuf:"bytes,201,opt,name=remote,proto3" json:"remote,omitempty"`
 	// PostgreSQL: the tables whose changes become events.
 	Tables []string `protobuf:"bytes,202,rep,name=tables,proto3" json:"tables,omitempty"`
+	// Outboxes: the tasks and functions that its rows may call.
+	Tasks []string `protobuf:"bytes,203,rep,name=tasks,proto3" json:"tasks,omitempty"`
 	// Set by the state machine. Revision is the log index of the last change.
 	Revision      uint64 `protobuf:"varint,14,opt,name=revision,proto3" json:"revision,omitempty"`
 	CreatedUnixMs int64  `protobuf:"varint,15,opt,name=created_unix_ms,json=createdUnixMs,proto3" json:"created_unix_ms,omitempty"`
@@ -273,6 +275,13 @@ func (x *Source) GetRemote() string {
 func (x *Source) GetTables() []string {
 	if x != nil {
 		return x.Tables
+	}
+	return nil
+}
+
+func (x *Source) GetTasks() []string {
+	if x != nil {
+		return x.Tasks
 	}
 	return nil
 }
@@ -2236,7 +2245,7 @@ var File_cluster_clusterpb_events_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\n" +
-	"\x1ecluster/clusterpb/events.proto\x12\x10covey.cluster.v1\x1a\x1dcluster/clusterpb/model.proto\"\xac\b\n" +
+	"\x1ecluster/clusterpb/events.proto\x12\x10covey.cluster.v1\x1a\x1dcluster/clusterpb/model.proto\"\xc3\b\n" +
 	"\x06Source\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03app\x18\x02 \x01(\tR\x03app\x12\x12\n" +
@@ -2265,7 +2274,8 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"connection\x18\xc8\x01 \x01(\tR\n" +
 	"connection\x12\x17\n" +
 	"\x06remote\x18\xc9\x01 \x01(\tR\x06remote\x12\x17\n" +
-	"\x06tables\x18\xca\x01 \x03(\tR\x06tables\x12\x1a\n" +
+	"\x06tables\x18\xca\x01 \x03(\tR\x06tables\x12\x15\n" +
+	"\x05tasks\x18\xcb\x01 \x03(\tR\x05tasks\x12\x1a\n" +
 	"\brevision\x18\x0e \x01(\x04R\brevision\x12&\n" +
 	"\x0fcreated_unix_ms\x18\x0f \x01(\x03R\rcreatedUnixMs\x12&\n" +
 	"\x0fupdated_unix_ms\x18\x10 \x01(\x03R\rupdatedUnixMs\x12 \n" +

@@ -23,9 +23,11 @@ const (
 	TableSource  SourceKind = "table"
 	// PostgresSource holds the changes of tables in a PostgreSQL database.
 	PostgresSource SourceKind = "postgres"
+	// OutboxSource is a table in PostgreSQL whose rows become calls.
+	OutboxSource SourceKind = "outbox"
 )
 
-// SourceKinds returns all kinds.
+// SourceKinds returns the kinds that hold events for triggers, which are all but OutboxSource.
 func SourceKinds() []SourceKind {
 	return []SourceKind{QueueSource, TopicSource, BusSource, StreamSource, BucketSource, TableSource, PostgresSource}
 }
@@ -98,7 +100,8 @@ func CheckSourceName(name string) error {
 
 // source checks what the state relies on. Package events/trigger validates the settings.
 func (p *problems) source(s *clusterpb.Source) {
-	p.check(slices.Contains(SourceKinds(), SourceKind(s.GetKind())), "kind %q is not a kind of source", clip(s.GetKind()))
+	isOutbox := s.GetKind() == string(OutboxSource) && len(s.GetTasks()) > 0 // older builds lack that field
+	p.check(isOutbox || slices.Contains(SourceKinds(), SourceKind(s.GetKind())), "kind %q is not a kind of source", clip(s.GetKind()))
 	p.check(s.GetConnection() == "" || s.GetDelayMs() == 0, "delay is not supported for a queue with a connection")
 	p.text("description", s.GetDescription())
 }

@@ -44,9 +44,7 @@ func (c *Calls) Accept(ctx context.Context, key string, calls ...*dispatch.Submi
 	if err := c.checkFunction(ctx, f, calls[0].Qualifier); err != nil {
 		return err
 	}
-	b := batch{Calls: c, queue: events.Name(events.KindAsync, string(f.App), string(f.Name)), now: c.cfg.Clock.Now()}
-	b.rule = c.cfg.Rules(b.queue)
-	b.durable, _ = c.cfg.View().Durable(f.App, f.Name, calls[0].Qualifier)
+	b := c.newBatch(calls[0])
 	storing, write := events.BeginWrite(ctx, string(f.App))
 	defer write.End()
 	for _, call := range calls {
@@ -68,10 +66,20 @@ type batch struct {
 	rule    *dispatch.Rule // may be nil
 	durable bool
 	now     time.Time
+	// alwaysQueues keeps the calls of a durable function from bypassing the queue.
+	alwaysQueues bool
 
 	// appends holds the messages of queued. The calls in starting bypass the queue.
 	appends          []*eventspb.Append
 	queued, starting []*dispatch.Submission
+}
+
+// newBatch returns an empty batch for the calls with the function and the qualifier of one.
+func (c *Calls) newBatch(like *dispatch.Submission) *batch {
+	b := &batch{Calls: c, queue: events.Name(events.KindAsync, like.App, like.Function), now: c.cfg.Clock.Now(), alwaysQueues: c.cfg.Invoke == nil}
+	b.rule = c.cfg.Rules(b.queue)
+	b.durable, _ = c.cfg.View().Durable(state.AppName(like.App), state.FunctionName(like.Function), like.Qualifier)
+	return b
 }
 
 // add checks a call, and stores its payload if that is large.
@@ -106,7 +114,7 @@ func (b *batch) add(ctx context.Context, call *dispatch.Submission) error {
 			return nil
 		}
 	}
-	if b.durable && b.cfg.Invoke != nil && !b.mustWait(call) {
+	if b.durable && !b.alwaysQueues && !b.mustWait(call) {
 		b.starting = append(b.starting, call)
 		return nil
 	}

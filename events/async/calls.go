@@ -63,6 +63,8 @@ type Config struct {
 	Invoke func(context.Context, *plugins.Call) (*plugins.Result, error)
 	// Budget bounds the memory of those calls. Nil means unlimited.
 	Budget *budget.Budget
+	// Outboxes may be nil.
+	Outboxes Outboxes
 }
 
 // Calls manages a cluster's asynchronous calls. It is safe for concurrent use.

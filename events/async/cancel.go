@@ -27,6 +27,11 @@ func (c *Calls) Cancel(ctx context.Context, app, id string) error {
 			return errdefs.New(events.ErrNotFound, fmt.Sprintf("call %s has already finished", id))
 		case s.Cancelling:
 			return nil
+		case s.isRow():
+			if cancelled, err := c.cfg.Outboxes.Cancel(ctx, app, id); cancelled || err != nil {
+				return err
+			}
+			continue // it has been moved meanwhile, or another row has
 		}
 		n, err := c.cancel(ctx, app, []target{targetOf(s)})
 		if err != nil {

@@ -75,6 +75,15 @@ func (s *Status) Cause() string {
 // Status looks up a call by ID. It returns events.ErrNotFound if the call is unknown or
 // its result has expired.
 func (c *Calls) Status(ctx context.Context, app, id string) (*Status, error) {
+	s, err := c.stored(ctx, app, id)
+	if errors.Is(err, events.ErrNotFound) && c.mayBeTransferred(id) {
+		return c.findTransferred(ctx, app, id)
+	}
+	return s, err
+}
+
+// stored is Status for a call that the store has under that ID.
+func (c *Calls) stored(ctx context.Context, app, id string) (*Status, error) {
 	// The queue comes first. A live call overrides the result of its earlier failure, and one that
 	// has left the queue has its result by the time of the read.
 	s, err := c.queued(ctx, app, id)

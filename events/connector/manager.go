@@ -62,7 +62,10 @@ type Config struct {
 	// Ask returns the result of [Manager.Reports] on each live node.
 	Ask func(ctx context.Context, app string) []query.Result[map[string]Report]
 	// Policy returns the policy of a queue.
-	Policy     func(name string) events.Policy
+	Policy func(name string) events.Policy
+	// DecodeRow returns the call that a row of an outbox describes, and Calls returns what stores it.
+	DecodeRow  func(*clusterpb.Source, *Row) *dispatch.Submission
+	Calls      func() Calls
 	Store      events.Store
 	Blobs      dispatch.Blobs
 	Logger     zerolog.Logger
@@ -405,7 +408,7 @@ func (m *Manager) Deleting(ctx context.Context, view *state.View, app, name stri
 	clients := map[*Feed]Client{}
 	failures := map[*Feed]error{}
 	for _, f := range m.feeds(view, app) {
-		if name != "" && f.Name != name {
+		if f.IsOutbox() || name != "" && f.Name != name {
 			continue
 		}
 		if client, done, err := m.borrow(ctx, view, app, f.Connection); err != nil {
@@ -509,7 +512,12 @@ func (m *Manager) consume(ctx, taking context.Context, f *Feed) {
 	defer m.track(f)()
 	for failures := 0; taking.Err() == nil; failures++ {
 		began := time.Now()
-		err := m.use(taking, f.App, f.Connection, func(c Client) error { return c.Consume(taking, f, sink) })
+		var err error
+		if f.IsOutbox() {
+			err = m.withMover(taking, f, func(v *mover) error { return v.run(taking, sink) })
+		} else {
+			err = m.use(taking, f.App, f.Connection, func(c Client) error { return c.Consume(taking, f, sink) })
+		}
 		if time.Since(began) > maxRestart {
 			failures = 0
 		}

@@ -2,6 +2,7 @@ package connector
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"sync"
@@ -39,6 +40,7 @@ var _ interface {
 	Client
 	Producer
 	Receiver
+	Outbox
 } = (*remote)(nil)
 
 func (m *Manager) newRemote(c *clusterpb.Connection, login *connectorpb.Envelope_Login) Client {
@@ -190,6 +192,13 @@ func (r *remote) answer(ctx context.Context, op string, f *Feed, sink *Sink, s *
 	defer cancel()
 	_, err := r.call(ctx, op, f, sink, &envelope{Settles: []*eventspb.Settle{s}})
 	return err
+}
+
+// Rows implements [Outbox].
+func (r *remote) Rows(ctx context.Context, f *Feed, q RowQuery) ([]*Row, error) {
+	encoded, _ := json.Marshal(q) // numbers and strings
+	out, err := r.call(ctx, opRows, f, nil, &envelope{Value: encoded})
+	return out.GetRows(), err
 }
 
 // Close implements [Client]. It kills the process.

@@ -102,6 +102,7 @@ func (s *server) run(ctx context.Context, op string, in, out *envelope) (err err
 	f := FeedOf(in.GetTrigger(), in.GetSource())
 	producer, produces := client.(Producer)
 	receiver, receives := client.(Receiver)
+	table, hasOutbox := client.(Outbox)
 	sink := (&borrowed{server: s, id: in.GetSink(), call: ctx, reported: map[string]string{}}).sink()
 	switch {
 	case op == opCheck:
@@ -124,6 +125,11 @@ func (s *server) run(ctx context.Context, op string, in, out *envelope) (err err
 		err = receiver.Extend(ctx, f, in.GetSettles()[0].GetLease(), time.Duration(in.GetSettles()[0].GetDelayMs())*time.Millisecond)
 	case op == opSettle && receives:
 		err = receiver.Settle(ctx, f, in.GetSettles()[0], sink)
+	case op == opRows && hasOutbox:
+		var q RowQuery
+		if err = json.Unmarshal(in.GetValue(), &q); err == nil {
+			out.Rows, err = table.Rows(ctx, f, q)
+		}
 	default:
 		err = errUnable
 	}

@@ -133,7 +133,7 @@ func (m *Manager) Statuses(ctx context.Context, app string) (all []Status) {
 func (m *Manager) completeFeeds(view *state.View, s *Status) (all []FeedStatus) {
 	for _, f := range m.feeds(view, s.Connection.GetApp()) {
 		if engine := m.engineOf(view, f); f.Connection == s.Connection.GetName() && engine != nil {
-			status := FeedStatus{Feed: f, Copies: engine.Copies}
+			status := FeedStatus{Feed: f, Copies: engine.Copies && !f.IsOutbox()}
 			if i := slices.IndexFunc(s.Feeds, func(old FeedStatus) bool { return old.Group == f.Group }); i >= 0 {
 				status.Lag = s.Feeds[i].Lag
 				status.Problems = slices.Clone(s.Feeds[i].Problems)
@@ -210,7 +210,8 @@ func (m *Manager) inquire(view *state.View, q *inquiry, c *clusterpb.Connection)
 
 // measure asks the server for the feed's lag, if it has a position there.
 func (f *FeedStatus) measure(ctx context.Context, client Client) {
-	if !f.Copies && f.Trigger == nil && f.Kind != string(state.QueueSource) {
+	hasBacklog := f.Trigger != nil || f.Kind == string(state.QueueSource) || f.IsOutbox()
+	if !f.Copies && !hasBacklog {
 		return
 	}
 	var err error

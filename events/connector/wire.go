@@ -18,7 +18,7 @@ import (
 type envelope = connectorpb.Envelope
 
 // The calls from a node to a connection's process, with the fields of their arguments and
-// results. All but the first are the methods of [Client], [Producer] and [Receiver], and also
+// results. All but the first are the methods of [Client], [Producer], [Receiver] and [Outbox], and also
 // have a feed and a sink.
 const (
 	opOpen    = "open"    // login
@@ -30,6 +30,7 @@ const (
 	opLease   = "lease"   // lease_request → tasks
 	opExtend  = "extend"  // settles, with the timeout as the delay
 	opSettle  = "settle"  // settles
+	opRows    = "rows"    // value in JSON → rows
 )
 
 // The calls from that process to the node. All but the first are the functions of a [Sink].

@@ -194,6 +194,14 @@ func (r *Rule) Cancelled(queue, qualifier, replacedBy string, now time.Time) *ev
 	return &eventspb.Put{Keyspace: ResultKeyspace(r.App), Key: CallID(queue, ""), Value: value, TtlMs: r.retention(false).Milliseconds()}
 }
 
+// CancelledEarly returns the result of a call that was cancelled before it reached its queue.
+func (r *Rule) CancelledEarly(m *eventspb.Message, now time.Time) *eventspb.Put {
+	result := Result{Function: r.Function, Job: r.Job, Status: StatusCancelled, Reason: "it was cancelled", Finished: now.UTC()}
+	result.Describe(m)
+	value, _ := json.Marshal(&result) // it has only strings and the present time
+	return &eventspb.Put{Keyspace: ResultKeyspace(r.App), Key: m.GetId(), Value: value, TtlMs: r.retention(false).Milliseconds()}
+}
+
 // recordOf returns the destination record for a finished message, in AWS Lambda's
 // format.
 func recordOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) ([]byte, error) {

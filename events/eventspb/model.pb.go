@@ -798,7 +798,9 @@ type Append struct {
 	ParentId    string `protobuf:"bytes,21,opt,name=parent_id,json=parentId,proto3" json:"parent_id,omitempty"`
 	// The message is listed under its group and takes its turns, but is left out of its counts. It stands
 	// for a message that has been counted as failed. Queues only.
-	Uncounted     bool `protobuf:"varint,22,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
+	Uncounted bool `protobuf:"varint,22,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
+	// If the message is a duplicate of one with another ID, this item is written. Its key is the message's ID, and its value the other's.
+	Alias         *Put `protobuf:"bytes,23,opt,name=alias,proto3" json:"alias,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -915,6 +917,13 @@ func (x *Append) GetUncounted() bool {
 		return x.Uncounted
 	}
 	return false
+}
+
+func (x *Append) GetAlias() *Put {
+	if x != nil {
+		return x.Alias
+	}
+	return nil
 }
 
 // Replace says how an append removes the messages that it replaces.
@@ -4536,7 +4545,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\benvelope\x18\a \x01(\fR\benvelope\"7\n" +
 	"\vKafkaHeader\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value\"\xee\x02\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\"\x9a\x03\n" +
 	"\x06Append\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x16\n" +
 	"\x06stream\x18\x02 \x01(\tR\x06stream\x12\x18\n" +
@@ -4550,7 +4559,8 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\areplace\x18\a \x01(\v2\x18.covey.events.v1.ReplaceR\areplace\x12!\n" +
 	"\fparent_queue\x18\x14 \x01(\tR\vparentQueue\x12\x1b\n" +
 	"\tparent_id\x18\x15 \x01(\tR\bparentId\x12\x1c\n" +
-	"\tuncounted\x18\x16 \x01(\bR\tuncounted\"\x89\x01\n" +
+	"\tuncounted\x18\x16 \x01(\bR\tuncounted\x12*\n" +
+	"\x05alias\x18\x17 \x01(\v2\x14.covey.events.v1.PutR\x05alias\"\x89\x01\n" +
 	"\aReplace\x12,\n" +
 	"\x06result\x18\x01 \x01(\v2\x14.covey.events.v1.PutR\x06result\x12\x16\n" +
 	"\x06except\x18\x02 \x03(\x04R\x06except\x12\x1a\n" +
@@ -4981,57 +4991,58 @@ var file_events_eventspb_model_proto_depIdxs = []int32{
 	7,  // 5: covey.events.v1.Message.output:type_name -> covey.events.v1.ObjectName
 	9,  // 6: covey.events.v1.KafkaRecord.headers:type_name -> covey.events.v1.KafkaHeader
 	11, // 7: covey.events.v1.Append.replace:type_name -> covey.events.v1.Replace
-	22, // 8: covey.events.v1.Replace.result:type_name -> covey.events.v1.Put
-	22, // 9: covey.events.v1.Mark.result:type_name -> covey.events.v1.Put
-	14, // 10: covey.events.v1.Settle.lease:type_name -> covey.events.v1.Lease
-	1,  // 11: covey.events.v1.Settle.verdict:type_name -> covey.events.v1.Verdict
-	2,  // 12: covey.events.v1.Settle.ending:type_name -> covey.events.v1.Ending
-	14, // 13: covey.events.v1.Delivery.lease:type_name -> covey.events.v1.Lease
-	6,  // 14: covey.events.v1.Delivery.message:type_name -> covey.events.v1.Message
-	16, // 15: covey.events.v1.Batch.deliveries:type_name -> covey.events.v1.Delivery
-	6,  // 16: covey.events.v1.Record.message:type_name -> covey.events.v1.Message
-	20, // 17: covey.events.v1.Item.removed:type_name -> covey.events.v1.Removed
-	0,  // 18: covey.events.v1.Removed.priority:type_name -> covey.events.v1.Priority
-	23, // 19: covey.events.v1.Put.timer:type_name -> covey.events.v1.Timer
-	19, // 20: covey.events.v1.Change.old:type_name -> covey.events.v1.Item
-	19, // 21: covey.events.v1.Change.new:type_name -> covey.events.v1.Item
-	22, // 22: covey.events.v1.Purge.result:type_name -> covey.events.v1.Put
-	30, // 23: covey.events.v1.Redrive.span:type_name -> covey.events.v1.Span
-	21, // 24: covey.events.v1.Txn.conditions:type_name -> covey.events.v1.Condition
-	15, // 25: covey.events.v1.Txn.settles:type_name -> covey.events.v1.Settle
-	22, // 26: covey.events.v1.Txn.puts:type_name -> covey.events.v1.Put
-	24, // 27: covey.events.v1.Txn.deletes:type_name -> covey.events.v1.Delete
-	10, // 28: covey.events.v1.Txn.appends:type_name -> covey.events.v1.Append
-	26, // 29: covey.events.v1.Txn.subscribes:type_name -> covey.events.v1.Subscribe
-	27, // 30: covey.events.v1.Txn.unsubscribes:type_name -> covey.events.v1.Unsubscribe
-	28, // 31: covey.events.v1.Txn.purges:type_name -> covey.events.v1.Purge
-	29, // 32: covey.events.v1.Txn.redrives:type_name -> covey.events.v1.Redrive
-	33, // 33: covey.events.v1.Txn.drops:type_name -> covey.events.v1.Drop
-	34, // 34: covey.events.v1.Txn.forgets:type_name -> covey.events.v1.Forget
-	31, // 35: covey.events.v1.Txn.feeds:type_name -> covey.events.v1.Feed
-	32, // 36: covey.events.v1.Txn.trims:type_name -> covey.events.v1.Trim
-	50, // 37: covey.events.v1.Txn.cause:type_name -> covey.events.v1.Txn.CauseEntry
-	37, // 38: covey.events.v1.Txn.bounds:type_name -> covey.events.v1.Bounds
-	13, // 39: covey.events.v1.Outcome.receipts:type_name -> covey.events.v1.Receipt
-	42, // 40: covey.events.v1.Outcome.unblocked:type_name -> covey.events.v1.Unblocked
-	39, // 41: covey.events.v1.Outcome.arrivals:type_name -> covey.events.v1.Arrival
-	40, // 42: covey.events.v1.Outcome.replaced:type_name -> covey.events.v1.Replaced
-	40, // 43: covey.events.v1.Outcome.marked:type_name -> covey.events.v1.Replaced
-	0,  // 44: covey.events.v1.Arrival.priority:type_name -> covey.events.v1.Priority
-	44, // 45: covey.events.v1.QueueInfo.hold:type_name -> covey.events.v1.Hold
-	45, // 46: covey.events.v1.QueueInfo.failing:type_name -> covey.events.v1.Failing
-	4,  // 47: covey.events.v1.Hold.reason:type_name -> covey.events.v1.Hold.Reason
-	5,  // 48: covey.events.v1.Hold.cause:type_name -> covey.events.v1.Hold.Cause
-	47, // 49: covey.events.v1.StreamInfo.cursors:type_name -> covey.events.v1.Cursor
-	3,  // 50: covey.events.v1.Stored.state:type_name -> covey.events.v1.State
-	6,  // 51: covey.events.v1.Stored.message:type_name -> covey.events.v1.Message
-	0,  // 52: covey.events.v1.Stored.priority:type_name -> covey.events.v1.Priority
-	12, // 53: covey.events.v1.Stored.mark:type_name -> covey.events.v1.Mark
-	54, // [54:54] is the sub-list for method output_type
-	54, // [54:54] is the sub-list for method input_type
-	54, // [54:54] is the sub-list for extension type_name
-	54, // [54:54] is the sub-list for extension extendee
-	0,  // [0:54] is the sub-list for field type_name
+	22, // 8: covey.events.v1.Append.alias:type_name -> covey.events.v1.Put
+	22, // 9: covey.events.v1.Replace.result:type_name -> covey.events.v1.Put
+	22, // 10: covey.events.v1.Mark.result:type_name -> covey.events.v1.Put
+	14, // 11: covey.events.v1.Settle.lease:type_name -> covey.events.v1.Lease
+	1,  // 12: covey.events.v1.Settle.verdict:type_name -> covey.events.v1.Verdict
+	2,  // 13: covey.events.v1.Settle.ending:type_name -> covey.events.v1.Ending
+	14, // 14: covey.events.v1.Delivery.lease:type_name -> covey.events.v1.Lease
+	6,  // 15: covey.events.v1.Delivery.message:type_name -> covey.events.v1.Message
+	16, // 16: covey.events.v1.Batch.deliveries:type_name -> covey.events.v1.Delivery
+	6,  // 17: covey.events.v1.Record.message:type_name -> covey.events.v1.Message
+	20, // 18: covey.events.v1.Item.removed:type_name -> covey.events.v1.Removed
+	0,  // 19: covey.events.v1.Removed.priority:type_name -> covey.events.v1.Priority
+	23, // 20: covey.events.v1.Put.timer:type_name -> covey.events.v1.Timer
+	19, // 21: covey.events.v1.Change.old:type_name -> covey.events.v1.Item
+	19, // 22: covey.events.v1.Change.new:type_name -> covey.events.v1.Item
+	22, // 23: covey.events.v1.Purge.result:type_name -> covey.events.v1.Put
+	30, // 24: covey.events.v1.Redrive.span:type_name -> covey.events.v1.Span
+	21, // 25: covey.events.v1.Txn.conditions:type_name -> covey.events.v1.Condition
+	15, // 26: covey.events.v1.Txn.settles:type_name -> covey.events.v1.Settle
+	22, // 27: covey.events.v1.Txn.puts:type_name -> covey.events.v1.Put
+	24, // 28: covey.events.v1.Txn.deletes:type_name -> covey.events.v1.Delete
+	10, // 29: covey.events.v1.Txn.appends:type_name -> covey.events.v1.Append
+	26, // 30: covey.events.v1.Txn.subscribes:type_name -> covey.events.v1.Subscribe
+	27, // 31: covey.events.v1.Txn.unsubscribes:type_name -> covey.events.v1.Unsubscribe
+	28, // 32: covey.events.v1.Txn.purges:type_name -> covey.events.v1.Purge
+	29, // 33: covey.events.v1.Txn.redrives:type_name -> covey.events.v1.Redrive
+	33, // 34: covey.events.v1.Txn.drops:type_name -> covey.events.v1.Drop
+	34, // 35: covey.events.v1.Txn.forgets:type_name -> covey.events.v1.Forget
+	31, // 36: covey.events.v1.Txn.feeds:type_name -> covey.events.v1.Feed
+	32, // 37: covey.events.v1.Txn.trims:type_name -> covey.events.v1.Trim
+	50, // 38: covey.events.v1.Txn.cause:type_name -> covey.events.v1.Txn.CauseEntry
+	37, // 39: covey.events.v1.Txn.bounds:type_name -> covey.events.v1.Bounds
+	13, // 40: covey.events.v1.Outcome.receipts:type_name -> covey.events.v1.Receipt
+	42, // 41: covey.events.v1.Outcome.unblocked:type_name -> covey.events.v1.Unblocked
+	39, // 42: covey.events.v1.Outcome.arrivals:type_name -> covey.events.v1.Arrival
+	40, // 43: covey.events.v1.Outcome.replaced:type_name -> covey.events.v1.Replaced
+	40, // 44: covey.events.v1.Outcome.marked:type_name -> covey.events.v1.Replaced
+	0,  // 45: covey.events.v1.Arrival.priority:type_name -> covey.events.v1.Priority
+	44, // 46: covey.events.v1.QueueInfo.hold:type_name -> covey.events.v1.Hold
+	45, // 47: covey.events.v1.QueueInfo.failing:type_name -> covey.events.v1.Failing
+	4,  // 48: covey.events.v1.Hold.reason:type_name -> covey.events.v1.Hold.Reason
+	5,  // 49: covey.events.v1.Hold.cause:type_name -> covey.events.v1.Hold.Cause
+	47, // 50: covey.events.v1.StreamInfo.cursors:type_name -> covey.events.v1.Cursor
+	3,  // 51: covey.events.v1.Stored.state:type_name -> covey.events.v1.State
+	6,  // 52: covey.events.v1.Stored.message:type_name -> covey.events.v1.Message
+	0,  // 53: covey.events.v1.Stored.priority:type_name -> covey.events.v1.Priority
+	12, // 54: covey.events.v1.Stored.mark:type_name -> covey.events.v1.Mark
+	55, // [55:55] is the sub-list for method output_type
+	55, // [55:55] is the sub-list for method input_type
+	55, // [55:55] is the sub-list for extension type_name
+	55, // [55:55] is the sub-list for extension extendee
+	0,  // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_events_eventspb_model_proto_init() }

@@ -155,7 +155,7 @@ func (r rules) validateAppend(a *eventspb.Append, l *storepb.Envelope) error {
 	if a.GetReplace() != nil && (a.GetDedup() == "" || a.GetQueue() == "") {
 		return errors.New("only a message with a dedup key, in a queue, can replace another")
 	}
-	if err := r.validateResult(a.GetReplace().GetResult()); err != nil {
+	if err := errors.Join(r.validateResult(a.GetReplace().GetResult()), r.validateResult(a.GetAlias())); err != nil {
 		return err
 	}
 	if b := l.GetBlob(); b != "" && !validDigest(b) {

@@ -142,3 +142,11 @@ func (w *writeTxn) rememberTxn(dedup string, all []*eventspb.Receipt) {
 		w.putDedup(scopedKey(txnOwner, dedup), &storepb.DedupEntry{Receipts: all})
 	}
 }
+
+// putAlias writes an Append.alias, which may be nil.
+func (w *writeTxn) putAlias(alias *eventspb.Put, id, original string) {
+	if alias != nil && id != original {
+		w.state.Revision++
+		w.putItem(&eventspb.Put{Keyspace: alias.GetKeyspace(), Key: id, Value: []byte(original), TtlMs: alias.GetTtlMs()}, nil)
+	}
+}

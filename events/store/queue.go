@@ -21,6 +21,7 @@ func (w *writeTxn) enqueue(a *eventspb.Append, l *storepb.Envelope) *eventspb.Re
 	repeat := repeatKey(a, l.GetId())
 	original, freed := w.findOriginal(q.GetId(), repeat, l.GetId())
 	if original != nil {
+		w.putAlias(a.GetAlias(), l.GetId(), original.GetId())
 		return original
 	}
 	h := &storepb.Header{

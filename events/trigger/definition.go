@@ -65,18 +65,19 @@ func Target(t *clusterpb.Trigger) string {
 // catalog describes the settings of all kinds. Making it takes far longer than parsing a trigger, so it is
 // shared, and nothing may be read into its settings.
 type catalog struct {
+	kinds  []Kind
 	all    setting.List
 	byKind map[string]setting.List
 }
 
 var (
-	triggerCatalog = sync.OnceValue(func() *catalog { return catalogOf(Kind.Settings) })
-	sourceCatalog  = sync.OnceValue(func() *catalog { return catalogOf(Kind.SourceSettings) })
+	triggerCatalog = sync.OnceValue(func() *catalog { return catalogOf(Kinds(), Kind.Settings) })
+	sourceCatalog  = sync.OnceValue(func() *catalog { return catalogOf(SourceKinds(), Kind.SourceSettings) })
 )
 
-func catalogOf(settings func(Kind) setting.List) *catalog {
-	c := &catalog{all: union(settings), byKind: map[string]setting.List{}}
-	for _, k := range Kinds() {
+func catalogOf(kinds []Kind, settings func(Kind) setting.List) *catalog {
+	c := &catalog{kinds: kinds, all: union(kinds, settings), byKind: map[string]setting.List{}}
+	for _, k := range kinds {
 		c.byKind[k.Name] = settings(k)
 	}
 	return c
@@ -111,7 +112,7 @@ func (k Kind) read(in setting.Input, own setting.List, known *catalog) error {
 			continue
 		}
 		var kinds []string
-		for _, other := range Kinds() {
+		for _, other := range known.kinds {
 			if _, ok := known.byKind[other.Name].Find(s.Name); ok {
 				kinds = append(kinds, other.Name)
 			}
@@ -156,6 +157,8 @@ func ParseSource(key state.SourceKey, in setting.Input) (*clusterpb.Source, erro
 		return nil, err
 	case key.Kind == state.PostgresSource && (s.GetConnection() == "" || len(s.GetTables()) == 0):
 		return nil, fmt.Errorf("a postgres source needs a connection and tables, as in `covey stream create postgres/%s --connection db --tables orders`", key.Name)
+	case key.Kind == state.OutboxSource && (s.GetConnection() == "" || len(s.GetTasks()) == 0):
+		return nil, errors.New("an outbox needs a connection, and the tasks that its rows may call, as in {connection: db, tasks: [resize]}")
 	case s.GetRemote() != "" && s.GetConnection() == "":
 		return nil, errors.New("remote names a topic or stream on a server, so it needs a connection")
 	case key.Kind == state.TableSource:
@@ -170,7 +173,7 @@ func ParseSource(key state.SourceKey, in setting.Input) (*clusterpb.Source, erro
 func ReadSource(key state.SourceKey, in setting.Input) (*clusterpb.Source, error) {
 	k := Lookup(string(key.Kind))
 	if !k.HasSource() {
-		return nil, fmt.Errorf("unknown kind of source %q: want one of %v", key.Kind, state.SourceKinds())
+		return nil, fmt.Errorf("unknown kind of source %q: want one of %v", key.Kind, append(state.SourceKinds(), state.OutboxSource))
 	}
 	s := &clusterpb.Source{Kind: k.Name, App: string(key.App), Name: key.Name}
 	return s, errors.Join(state.CheckSourceName(key.Name), k.read(in, k.bindSource(s), sourceCatalog()))

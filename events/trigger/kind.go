@@ -2,6 +2,7 @@ package trigger
 
 import (
 	"context"
+	"slices"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
@@ -55,7 +56,7 @@ type Kind struct {
 	lambdaID func(*eventspb.Delivery) string
 }
 
-// Kinds returns all kinds, in the order they are documented.
+// Kinds returns the kinds of triggers, in the order they are documented.
 func Kinds() []Kind {
 	return []Kind{
 		queueKind(),
@@ -73,8 +74,16 @@ func Kinds() []Kind {
 	}
 }
 
+// SourceKinds returns the kinds whose sources users create.
+func SourceKinds() []Kind {
+	return append(slices.DeleteFunc(Kinds(), func(k Kind) bool { return !k.HasSource() }), outboxKind())
+}
+
 // Lookup returns the kind with the given name, or a zero Kind.
 func Lookup(name string) Kind {
+	if name == string(state.OutboxSource) {
+		return outboxKind()
+	}
 	for _, k := range Kinds() {
 		if k.Name == name {
 			return k
@@ -102,14 +111,14 @@ func (k Kind) Settings() setting.List { return k.bind(new(clusterpb.Trigger)) }
 func (k Kind) SourceSettings() setting.List { return k.bindSource(new(clusterpb.Source)) }
 
 // AllSettings describes the trigger settings of all kinds.
-func AllSettings() setting.List { return union(Kind.Settings) }
+func AllSettings() setting.List { return union(Kinds(), Kind.Settings) }
 
 // AllSourceSettings describes the source settings of all kinds.
-func AllSourceSettings() setting.List { return union(Kind.SourceSettings) }
+func AllSourceSettings() setting.List { return union(SourceKinds(), Kind.SourceSettings) }
 
-func union(settings func(Kind) setting.List) setting.List {
+func union(kinds []Kind, settings func(Kind) setting.List) setting.List {
 	var lists []setting.List
-	for _, k := range Kinds() {
+	for _, k := range kinds {
 		lists = append(lists, settings(k))
 	}
 	return setting.Union(lists...)

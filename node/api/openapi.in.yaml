@@ -518,7 +518,7 @@ components:
       description: The kind of source.
       schema:
         type: string
-        enum: [queue, topic, bus, stream, bucket, table, postgres]
+        enum: [queue, topic, bus, stream, bucket, table, postgres, outbox]
     path.name:
       name: name
       in: path

@@ -3888,7 +3888,7 @@ components:
       in: path
       name: kind
       required: true
-      schema: {enum: [queue, topic, bus, stream, bucket, table, postgres], type: string}
+      schema: {enum: [queue, topic, bus, stream, bucket, table, postgres, outbox], type: string}
     path.name:
       description: The function or secret. Write a slash in a secret's name as %2F. Lambda's route also takes NAME:QUALIFIER, APP%2FNAME and an ARN.
       in: path
@@ -4458,6 +4458,7 @@ components:
           description: '`tables` whose changes become events, each as TABLE or SCHEMA.TABLE.'
           items: {type: string}
           type: array
+        tasks: {description: '`tasks` and functions that its rows may call.', items: {type: string}, type: array}
         visibility_timeout_ms:
           description: How long a received message stays hidden from other consumers (default 30s; at most 12h).
           minimum: 0
@@ -7462,7 +7463,7 @@ components:
           items: {type: string}
           type: array
         kind:
-          description: '`kind` is "queue", "topic", "bus", "stream", "bucket", "table" or "postgres".'
+          description: '`kind` is "queue", "topic", "bus", "stream", "bucket", "table", "postgres" or "outbox".'
           type: string
         max_receives:
           description: Number of times a client can receive a message before it is dead-lettered (default 5; at most 1000).
@@ -7485,6 +7486,7 @@ components:
           description: '`tables` whose changes become events, each as TABLE or SCHEMA.TABLE.'
           items: {type: string}
           type: array
+        tasks: {description: '`tasks` and functions that its rows may call.', items: {type: string}, type: array}
         triggers:
           description: '`triggers` names the triggers that receive the source''s events.'
           items: {type: string}
@@ -7541,6 +7543,7 @@ components:
           description: '`tables` whose changes become events, each as TABLE or SCHEMA.TABLE.'
           items: {type: string}
           type: array
+        tasks: {description: '`tasks` and functions that its rows may call.', items: {type: string}, type: array}
         visibility_timeout_ms:
           description: How long a received message stays hidden from other consumers (default 30s; at most 12h).
           minimum: 0

@@ -143,9 +143,9 @@ func functionSchema() schema {
 	sources := schema{}
 	for _, k := range trigger.Kinds() {
 		oneKind = append(oneKind, schema{"required": []string{k.Name}})
-		if k.HasSource() {
-			sources["^"+k.Name+"/"+sourceName] = objectSchema(k.SourceSettings(), nil)
-		}
+	}
+	for _, k := range trigger.SourceKinds() {
+		sources["^"+k.Name+"/"+sourceName] = objectSchema(k.SourceSettings(), nil)
 	}
 	action := schema{"enum": []string{"send", "receive", "manage", "describe", "get", "put", "delete", "list", "invoke", "inspect", "callback"}}
 	window := windowSettings(new(wire.Provision))
@@ -256,10 +256,8 @@ func TestGeneratedReference(t *testing.T) {
 		section("### Triggers: "+group, "These triggers also accept:", groups[group])
 	}
 	fmt.Fprintf(&b, "\n## sources\n\n%s\n", sourcesHelp)
-	for _, k := range trigger.Kinds() {
-		if k.HasSource() {
-			section("### "+k.Name+"/NAME", "A "+k.Name+" source holds "+k.Summary+".", k.SourceSettings())
-		}
+	for _, k := range trigger.SourceKinds() {
+		section("### "+k.Name+"/NAME", "This source holds "+k.Summary+".", k.SourceSettings())
 	}
 	testenv.Generated(t, "../../docs/reference/covey-yaml.md", b.String())
 }

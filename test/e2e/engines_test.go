@@ -324,14 +324,14 @@ func connectPostgres(o operator, db *engine, sql func(string) string) {
 		o.expect(false, "--server-ca; or add ?sslmode=no-verify", "connection create db postgres://ann@%s/postgres%s --password-secret GOOD", db.addr, options)
 	}
 	o.expect(false, "check the user", "%s BAD", create)
-	o.expect(false, "SET wal_level = logical", "%s GOOD", create)
+	o.do("%s GOOD", create)
+	const source = "stream create postgres/notes --connection db --tables notes"
+	o.expect(false, "SET wal_level = logical", source)
 	sql("ALTER SYSTEM SET wal_level = logical")
 	db.restart()
 	sql("SELECT")
-	o.expect(false, "ALTER ROLE ann REPLICATION", "%s GOOD", create)
+	o.expect(false, "ALTER ROLE ann REPLICATION", source)
 	sql("ALTER ROLE ann REPLICATION")
-	o.do("%s GOOD", create)
-	const source = "stream create postgres/notes --connection db --tables notes"
 	o.expect(false, "no table notes_old", "%s_old", source)
 	o.expect(false, "ALTER TABLE notes REPLICA IDENTITY FULL", source)
 	sql("ALTER TABLE notes REPLICA IDENTITY FULL")

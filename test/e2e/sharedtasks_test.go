@@ -35,7 +35,6 @@ type taskApp struct {
 }
 
 func newTaskApp(t *testing.T, c *cluster, name string) *taskApp {
-	t.Parallel()
 	a := &taskApp{t, c.client(), name, t.TempDir()}
 	for _, program := range []string{taskWorkerBin(), functionBin} {
 		binary, err := os.ReadFile(program)
@@ -112,7 +111,10 @@ func TestTasks(t *testing.T) {
 		"settings": tasksKeepTheirSettings, "names": tasksShareTheAppsNames, "moves": tasksMoveWithTheirCalls, "removals": removingATaskStops,
 		"canaries": canariesFollowTheirTasks, "turns": tasksTakeTurns, "waits": waitingTasksStarveNoOther, "permissions": permissionsNameTasks,
 	} {
-		t.Run(name, func(t *testing.T) { test(newTaskApp(t, c, name), c) })
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(newTaskApp(t, c, name), c)
+		})
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 	"github.com/covey-dev/covey/test/testenv"
 )
 
-const tasks = `import time, covey
+const pythonTasks = `import time, covey
 t = covey.table("t")
 def edit(event, context):
     return [covey.submit("save", v, key="doc") for v in (1, 2, 3)]
@@ -33,7 +33,7 @@ func TestIntegrationPythonTasksKeepOrderAndGoOn(t *testing.T) {
 	testenv.Program(t, "/usr/bin/python3")
 	t.Parallel()
 	c := newCluster(t, 1)
-	dir := folder(t, "main.py", tasks, "covey.yaml", `app: default
+	dir := folder(t, "main.py", pythonTasks, "covey.yaml", `app: default
 defaults: {runtime: python}
 sources: {table/t: {}}
 functions:

@@ -92,7 +92,7 @@ func newRoot(sess *session) *cobra.Command {
 	add("Watch", appless(nodeCommands{sess}.statusCommand()), logsCommand(sess), functionCommands{sess}.describeCommand(),
 		invocationCommands{sess}.command(), executionCommands{sess}.command(),
 		appless(topCommand(sess)), appless(consoleCommand(sess)), appless(doctorCommand(sess)))
-	add("Data", queueCommands{sess}.command(), queueCommands{sess}.deadLetterCommand(), topicCommand(sess), busCommand(sess), streamCommand(sess),
+	add("Data", queueCommands{sess}.command(), queueCommands{sess}.deadLetterCommand(), topicCommand(sess), busCommand(sess), streamCommand(sess), outboxCommand(sess),
 		itemCommands{sess}.tableCommand(), itemCommands{sess}.command(), bucketCommand(sess), objectCommands{sess}.command(), d1Commands{sess}.command(), connectionCommand(sess))
 	add("Access", appless(loginCommand(sess)), appless(logoutCommand(sess)), appless(contextCommand(sess)), appless(tokenCommands{sess}.command()),
 		permissionCommands{sess}.command(), advisoryCommands{sess}.command())

@@ -55,8 +55,8 @@ type sourceCommands struct {
 }
 
 func (g sourceCommands) plural() string {
-	if g.kinds[0] == "bus" {
-		return "buses"
+	if g.kinds[0] == "bus" || g.kinds[0] == "outbox" {
+		return g.kinds[0] + "es"
 	}
 	return g.kinds[0] + "s"
 }

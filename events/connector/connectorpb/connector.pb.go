@@ -48,6 +48,7 @@ type Envelope struct {
 	Objects uint32 `protobuf:"varint,14,opt,name=objects,proto3" json:"objects,omitempty"`
 	// The result of a call, or the argument of a report.
 	Error         *Error `protobuf:"bytes,13,opt,name=error,proto3" json:"error,omitempty"`
+	Rows          []*Row `protobuf:"bytes,15,rep,name=rows,proto3" json:"rows,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -180,6 +181,98 @@ func (x *Envelope) GetError() *Error {
 	return nil
 }
 
+func (x *Envelope) GetRows() []*Row {
+	if x != nil {
+		return x.Rows
+	}
+	return nil
+}
+
+// Row is a row of an outbox; see outbox.Migration.
+type Row struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Seq           int64                  `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`
+	Id            string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	Name          string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	Options       []byte                 `protobuf:"bytes,4,opt,name=options,proto3" json:"options,omitempty"`
+	Payload       []byte                 `protobuf:"bytes,5,opt,name=payload,proto3" json:"payload,omitempty"`
+	AgeMs         int64                  `protobuf:"varint,6,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Row) Reset() {
+	*x = Row{}
+	mi := &file_events_connector_connectorpb_connector_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Row) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Row) ProtoMessage() {}
+
+func (x *Row) ProtoReflect() protoreflect.Message {
+	mi := &file_events_connector_connectorpb_connector_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Row.ProtoReflect.Descriptor instead.
+func (*Row) Descriptor() ([]byte, []int) {
+	return file_events_connector_connectorpb_connector_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Row) GetSeq() int64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *Row) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Row) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Row) GetOptions() []byte {
+	if x != nil {
+		return x.Options
+	}
+	return nil
+}
+
+func (x *Row) GetPayload() []byte {
+	if x != nil {
+		return x.Payload
+	}
+	return nil
+}
+
+func (x *Row) GetAgeMs() int64 {
+	if x != nil {
+		return x.AgeMs
+	}
+	return 0
+}
+
 // Error is an error with its remedy and its classes.
 type Error struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -193,7 +286,7 @@ type Error struct {
 
 func (x *Error) Reset() {
 	*x = Error{}
-	mi := &file_events_connector_connectorpb_connector_proto_msgTypes[1]
+	mi := &file_events_connector_connectorpb_connector_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -205,7 +298,7 @@ func (x *Error) String() string {
 func (*Error) ProtoMessage() {}
 
 func (x *Error) ProtoReflect() protoreflect.Message {
-	mi := &file_events_connector_connectorpb_connector_proto_msgTypes[1]
+	mi := &file_events_connector_connectorpb_connector_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -218,7 +311,7 @@ func (x *Error) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Error.ProtoReflect.Descriptor instead.
 func (*Error) Descriptor() ([]byte, []int) {
-	return file_events_connector_connectorpb_connector_proto_rawDescGZIP(), []int{1}
+	return file_events_connector_connectorpb_connector_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Error) GetProblem() string {
@@ -256,7 +349,7 @@ type Envelope_Login struct {
 
 func (x *Envelope_Login) Reset() {
 	*x = Envelope_Login{}
-	mi := &file_events_connector_connectorpb_connector_proto_msgTypes[2]
+	mi := &file_events_connector_connectorpb_connector_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -268,7 +361,7 @@ func (x *Envelope_Login) String() string {
 func (*Envelope_Login) ProtoMessage() {}
 
 func (x *Envelope_Login) ProtoReflect() protoreflect.Message {
-	mi := &file_events_connector_connectorpb_connector_proto_msgTypes[2]
+	mi := &file_events_connector_connectorpb_connector_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -323,7 +416,7 @@ var File_events_connector_connectorpb_connector_proto protoreflect.FileDescripto
 
 const file_events_connector_connectorpb_connector_proto_rawDesc = "" +
 	"\n" +
-	",events/connector/connectorpb/connector.proto\x12\x12covey.connector.v1\x1a\x1ecluster/clusterpb/events.proto\x1a\x1bevents/eventspb/model.proto\x1a\x1devents/eventspb/service.proto\"\xd4\x05\n" +
+	",events/connector/connectorpb/connector.proto\x12\x12covey.connector.v1\x1a\x1ecluster/clusterpb/events.proto\x1a\x1bevents/eventspb/model.proto\x1a\x1devents/eventspb/service.proto\"\x81\x06\n" +
 	"\bEnvelope\x128\n" +
 	"\x05login\x18\x01 \x01(\v2\".covey.connector.v1.Envelope.LoginR\x05login\x123\n" +
 	"\atrigger\x18\x02 \x01(\v2\x19.covey.cluster.v1.TriggerR\atrigger\x120\n" +
@@ -339,13 +432,21 @@ const file_events_connector_connectorpb_connector_proto_rawDesc = "" +
 	"\x05value\x18\f \x01(\fR\x05value\x12\x14\n" +
 	"\x05tasks\x18\b \x01(\fR\x05tasks\x12\x18\n" +
 	"\aobjects\x18\x0e \x01(\rR\aobjects\x12/\n" +
-	"\x05error\x18\r \x01(\v2\x19.covey.connector.v1.ErrorR\x05error\x1ay\n" +
+	"\x05error\x18\r \x01(\v2\x19.covey.connector.v1.ErrorR\x05error\x12+\n" +
+	"\x04rows\x18\x0f \x03(\v2\x17.covey.connector.v1.RowR\x04rows\x1ay\n" +
 	"\x05Login\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12\x0e\n" +
 	"\x02ca\x18\x02 \x01(\tR\x02ca\x12 \n" +
 	"\vcertificate\x18\x03 \x01(\tR\vcertificate\x12\x1a\n" +
 	"\bpassword\x18\x04 \x01(\fR\bpassword\x12\x10\n" +
-	"\x03key\x18\x05 \x01(\fR\x03key\"S\n" +
+	"\x03key\x18\x05 \x01(\fR\x03key\"\x86\x01\n" +
+	"\x03Row\x12\x10\n" +
+	"\x03seq\x18\x01 \x01(\x03R\x03seq\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12\x18\n" +
+	"\aoptions\x18\x04 \x01(\fR\aoptions\x12\x18\n" +
+	"\apayload\x18\x05 \x01(\fR\apayload\x12\x15\n" +
+	"\x06age_ms\x18\x06 \x01(\x03R\x05ageMs\"S\n" +
 	"\x05Error\x12\x18\n" +
 	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x16\n" +
 	"\x06remedy\x18\x02 \x01(\tR\x06remedy\x12\x18\n" +
@@ -363,34 +464,36 @@ func file_events_connector_connectorpb_connector_proto_rawDescGZIP() []byte {
 	return file_events_connector_connectorpb_connector_proto_rawDescData
 }
 
-var file_events_connector_connectorpb_connector_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_events_connector_connectorpb_connector_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_events_connector_connectorpb_connector_proto_goTypes = []any{
 	(*Envelope)(nil),              // 0: covey.connector.v1.Envelope
-	(*Error)(nil),                 // 1: covey.connector.v1.Error
-	(*Envelope_Login)(nil),        // 2: covey.connector.v1.Envelope.Login
-	(*clusterpb.Trigger)(nil),     // 3: covey.cluster.v1.Trigger
-	(*clusterpb.Source)(nil),      // 4: covey.cluster.v1.Source
-	(*eventspb.Txn)(nil),          // 5: covey.events.v1.Txn
-	(*eventspb.LeaseRequest)(nil), // 6: covey.events.v1.LeaseRequest
-	(*eventspb.Message)(nil),      // 7: covey.events.v1.Message
-	(*eventspb.Settle)(nil),       // 8: covey.events.v1.Settle
-	(*eventspb.Receipt)(nil),      // 9: covey.events.v1.Receipt
+	(*Row)(nil),                   // 1: covey.connector.v1.Row
+	(*Error)(nil),                 // 2: covey.connector.v1.Error
+	(*Envelope_Login)(nil),        // 3: covey.connector.v1.Envelope.Login
+	(*clusterpb.Trigger)(nil),     // 4: covey.cluster.v1.Trigger
+	(*clusterpb.Source)(nil),      // 5: covey.cluster.v1.Source
+	(*eventspb.Txn)(nil),          // 6: covey.events.v1.Txn
+	(*eventspb.LeaseRequest)(nil), // 7: covey.events.v1.LeaseRequest
+	(*eventspb.Message)(nil),      // 8: covey.events.v1.Message
+	(*eventspb.Settle)(nil),       // 9: covey.events.v1.Settle
+	(*eventspb.Receipt)(nil),      // 10: covey.events.v1.Receipt
 }
 var file_events_connector_connectorpb_connector_proto_depIdxs = []int32{
-	2, // 0: covey.connector.v1.Envelope.login:type_name -> covey.connector.v1.Envelope.Login
-	3, // 1: covey.connector.v1.Envelope.trigger:type_name -> covey.cluster.v1.Trigger
-	4, // 2: covey.connector.v1.Envelope.source:type_name -> covey.cluster.v1.Source
-	5, // 3: covey.connector.v1.Envelope.txn:type_name -> covey.events.v1.Txn
-	6, // 4: covey.connector.v1.Envelope.lease_request:type_name -> covey.events.v1.LeaseRequest
-	7, // 5: covey.connector.v1.Envelope.messages:type_name -> covey.events.v1.Message
-	8, // 6: covey.connector.v1.Envelope.settles:type_name -> covey.events.v1.Settle
-	9, // 7: covey.connector.v1.Envelope.receipts:type_name -> covey.events.v1.Receipt
-	1, // 8: covey.connector.v1.Envelope.error:type_name -> covey.connector.v1.Error
-	9, // [9:9] is the sub-list for method output_type
-	9, // [9:9] is the sub-list for method input_type
-	9, // [9:9] is the sub-list for extension type_name
-	9, // [9:9] is the sub-list for extension extendee
-	0, // [0:9] is the sub-list for field type_name
+	3,  // 0: covey.connector.v1.Envelope.login:type_name -> covey.connector.v1.Envelope.Login
+	4,  // 1: covey.connector.v1.Envelope.trigger:type_name -> covey.cluster.v1.Trigger
+	5,  // 2: covey.connector.v1.Envelope.source:type_name -> covey.cluster.v1.Source
+	6,  // 3: covey.connector.v1.Envelope.txn:type_name -> covey.events.v1.Txn
+	7,  // 4: covey.connector.v1.Envelope.lease_request:type_name -> covey.events.v1.LeaseRequest
+	8,  // 5: covey.connector.v1.Envelope.messages:type_name -> covey.events.v1.Message
+	9,  // 6: covey.connector.v1.Envelope.settles:type_name -> covey.events.v1.Settle
+	10, // 7: covey.connector.v1.Envelope.receipts:type_name -> covey.events.v1.Receipt
+	2,  // 8: covey.connector.v1.Envelope.error:type_name -> covey.connector.v1.Error
+	1,  // 9: covey.connector.v1.Envelope.rows:type_name -> covey.connector.v1.Row
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_events_connector_connectorpb_connector_proto_init() }
@@ -404,7 +507,7 @@ func file_events_connector_connectorpb_connector_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_events_connector_connectorpb_connector_proto_rawDesc), len(file_events_connector_connectorpb_connector_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   3,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

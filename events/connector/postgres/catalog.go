@@ -168,9 +168,16 @@ func (f family) harmed() bool {
 
 // Check implements connector.Client. It changes and locks nothing.
 func (c client) Check(ctx context.Context, f *connector.Feed) error {
+	if f == nil { // only a postgres source needs the right to replicate
+		s, err := c.login(ctx, c.plainConfig())
+		s.close()
+		return err
+	} else if f.IsOutbox() {
+		return c.checkOutbox(ctx, f)
+	}
 	return c.with(ctx, false, func(s session) error {
 		found, err := s.look(ctx, f)
-		if err != nil || f == nil {
+		if err != nil {
 			return err
 		}
 		return found.problem()
@@ -179,6 +186,9 @@ func (c client) Check(ctx context.Context, f *connector.Feed) error {
 
 // Lag implements connector.Client. It fails unless every change that commits from now on is captured.
 func (c client) Lag(ctx context.Context, f *connector.Feed) (retained uint64, _ error) {
+	if f.IsOutbox() {
+		return c.outboxLag(ctx, f)
+	}
 	err := c.with(ctx, false, func(s session) error {
 		state, err := s.slot(ctx, f.Group)
 		if err != nil {

@@ -1,5 +1,5 @@
 // Package postgres copies the changes of PostgreSQL tables into a source's stream, through logical
-// replication with pgoutput.
+// replication with pgoutput. It also reads and deletes the rows of outboxes.
 //
 // Each source has a publication and a slot, both named by its feed's Group. The leader reads the
 // slot. It commits events together with its position, and only then confirms that position to the
@@ -31,13 +31,15 @@ import (
 
 // Engine describes PostgreSQL, from version 13.
 func Engine() connector.Engine {
-	return connector.Engine{Name: "postgres", Port: 5432, Kinds: []string{"postgres"}, Copies: true, Open: open}
+	return connector.Engine{Name: "postgres", Port: 5432, Kinds: []string{"postgres", "outbox"}, Copies: true, Open: open}
 }
 
-// client opens a connection for each operation, since they are seconds apart.
+// client opens a connection for each operation, since they are seconds apart, except for those on an outbox.
 type client struct {
 	config *pgconn.Config // without a host
 	hosts  *failover.Hosts[pgconn.FallbackConfig]
+	// lasting holds the session for outboxes while nobody uses it. That is the zero session at first.
+	lasting chan session
 }
 
 const (
@@ -105,8 +107,13 @@ func open(s *connector.Server) (connector.Client, error) {
 		}
 		hosts = append(hosts, next)
 	}
-	return client{config, failover.NewHosts(hosts...)}, nil
+	c := client{config, failover.NewHosts(hosts...), make(chan session, 1)}
+	c.lasting <- session{}
+	return c, nil
 }
 
 // Close implements connector.Client.
-func (client) Close() {}
+func (c client) Close() {
+	(<-c.lasting).close()
+	c.lasting <- session{}
+}

@@ -25,6 +25,17 @@ func (c client) connect(ctx context.Context, replication bool) (session, error) 
 		config.RuntimeParams["lock_timeout"] = "0"
 		config.RuntimeParams["client_encoding"] = "SQL_ASCII"
 	}
+	s, err := c.login(ctx, config)
+	if err == nil && !replication && s.ParameterStatus("server_encoding") == "SQL_ASCII" {
+		if err = explain(s.Exec(ctx, "SET client_encoding = SQL_ASCII").Close()); err != nil { // names need not be UTF-8 either
+			s.close()
+		}
+	}
+	return s, err
+}
+
+// login opens a session on the primary.
+func (c client) login(ctx context.Context, config *pgconn.Config) (session, error) {
 	ctx, cancel := context.WithTimeout(ctx, silence)
 	defer cancel()
 	// A standby fails the login, so the winner is a primary. The library would try the hosts in turn.
@@ -39,11 +50,6 @@ func (c client) connect(ctx context.Context, replication bool) (session, error) 
 		}
 		return conn, err
 	}, func(late *pgconn.PgConn) { session{late}.close() })
-	if err == nil && !replication && conn.ParameterStatus("server_encoding") == "SQL_ASCII" {
-		if err = conn.Exec(ctx, "SET client_encoding = SQL_ASCII").Close(); err != nil { // names need not be UTF-8 either
-			session{conn}.close()
-		}
-	}
 	return session{conn}, explain(err)
 }
 

@@ -125,6 +125,9 @@ func (s session) dropSlot(ctx context.Context, name string) error {
 
 // Release implements connector.Client. It fails while the slot is still being read.
 func (c client) Release(ctx context.Context, f *connector.Feed) error {
+	if f.IsOutbox() {
+		return nil
+	}
 	return c.with(ctx, false, func(s session) error {
 		// A process that creates the slot does not notice that its client has gone.
 		_ = s.try(ctx, "SELECT pg_cancel_backend(active_pid) FROM pg_replication_slots WHERE confirmed_flush_lsn IS NULL AND slot_name = '"+f.Group+"'")

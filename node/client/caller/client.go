@@ -45,6 +45,9 @@ func New(cfg Config) (*Client, error) {
 // InApp returns a client for another app, which shares c's connections.
 func (c *Client) InApp(app string) *Client { return &Client{c.api, c.merger, app} }
 
+// App returns the app in which the client looks up names.
+func (c *Client) App() string { return c.app }
+
 // split parses [APP/]NAME.
 func (c *Client) split(name string) (app, rest string) {
 	if app, rest, ok := strings.Cut(name, "/"); ok {

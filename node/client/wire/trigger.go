@@ -6,7 +6,7 @@ import (
 
 // Source is a queue, topic, bus, stream, bucket or table.
 type Source struct {
-	// Kind is "queue", "topic", "bus", "stream", "bucket", "table" or "postgres".
+	// Kind is "queue", "topic", "bus", "stream", "bucket", "table", "postgres" or "outbox".
 	Kind string `json:"kind"`
 	App  string `json:"app"`
 	Name string `json:"name"`

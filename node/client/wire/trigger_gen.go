@@ -197,4 +197,6 @@ type SourceSpec struct {
 	Images string `json:"images,omitempty" enum:"both,new,old,keys"`
 	// Tables whose changes become events, each as TABLE or SCHEMA.TABLE.
 	Tables []string `json:"tables,omitempty"`
+	// Tasks and functions that its rows may call.
+	Tasks []string `json:"tasks,omitempty"`
 }

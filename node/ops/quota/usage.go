@@ -85,7 +85,7 @@ func (q *Quotas) usageOf(app string, sizes map[string]uint64) *wire.Storage {
 			u.TableBytes += size
 		case events.KindTopic, events.KindBus, events.KindStream:
 			u.StreamBytes += size
-		case events.KindResult, events.KindProgress:
+		case events.KindResult, events.KindProgress, events.KindAlias:
 			u.ResultBytes += size
 		default:
 			u.QueueBytes += size

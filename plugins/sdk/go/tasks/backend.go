@@ -19,12 +19,17 @@ import (
 type backend interface {
 	submit(ctx context.Context, input any, o callOptions) (receipt, error)
 	submitAll(ctx context.Context, inputs []any, o callOptions) ([]receipt, error)
+}
+
+// invoker is a backend that can also run a call now.
+type invoker interface {
+	backend
 	invoke(ctx context.Context, input any, o callOptions) ([]byte, error)
 }
 
 // cluster is a backend whose calls outlast their submission.
 type cluster interface {
-	backend
+	invoker
 	wait(ctx context.Context, id string) ([]byte, error)
 	cancel(ctx context.Context, id string) error
 }

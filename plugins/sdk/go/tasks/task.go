@@ -90,7 +90,11 @@ func (t *Task[In, Out]) Invoke(ctx context.Context, in In) (out Out, _ error) {
 		if err != nil {
 			return err
 		}
-		output, err := to.invoke(ctx, input, o)
+		now, ok := to.(invoker)
+		if !ok {
+			return errors.New("only a submission can be part of a transaction")
+		}
+		output, err := now.invoke(ctx, input, o)
 		if err != nil {
 			return err
 		}
@@ -105,16 +109,19 @@ func (t *Task[In, Out]) Call(id string) Call[Out] { return Call[Out]{ID: id, tas
 // send passes a request through the middleware to the backend that ctx and the environment choose.
 func (t *Task[In, Out]) send(ctx context.Context, input any, options []Option, request func(context.Context, backend, callOptions) error) error {
 	err := aroundSubmit(ctx, t.Name(), input, options, func(ctx context.Context, options []Option) error {
+		o := optionsOf(options)
 		if err := t.lossy(); err != nil {
 			return err
 		} else if isEager() {
-			return request(ctx, eager{t.handler.Load()}, optionsOf(options))
+			return request(ctx, eager{t.handler.Load()}, o)
+		} else if o.tx != nil {
+			return request(ctx, outbox(t.Name()), o)
 		}
 		ctx, to, err := backendOf(ctx, t.Name())
 		if err != nil {
 			return err
 		}
-		return request(ctx, to, optionsOf(options))
+		return request(ctx, to, o)
 	})
 	if err != nil {
 		return fmt.Errorf("task %s: %w", t.Name(), err)
@@ -127,6 +134,7 @@ type Call[Out any] struct {
 	// ID names the call, also in another process; see [Task.Call].
 	ID string
 	// Duplicate means that an earlier call had the same [WithDedup], so this one will not run. ID is then that call's.
+	// In a transaction, that is not known yet. ID then leads to the earlier call.
 	Duplicate bool
 
 	task string
