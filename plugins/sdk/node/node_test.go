@@ -11,10 +11,22 @@ import (
 	"github.com/covey-dev/covey/test/testenv"
 )
 
-// runNode runs Node.js in a copy of testdata, which has the SDK installed as npm would. It also finds the packages in parent's node_modules.
-func runNode(t *testing.T, parent string, args ...string) {
+// project is a copy of testdata, which has the SDK installed as npm would.
+type project struct {
+	t   *testing.T
+	dir string
+	env []string
+}
+
+// newProject returns a project that also finds the packages of a [testenv.Dependency], unless its name is empty.
+func newProject(t *testing.T, dependency string) *project {
 	t.Helper()
-	interpreter := testenv.Program(t, "node")
+	parent := t.TempDir()
+	if dependency != "" {
+		if err := os.Symlink(testenv.Dependency(t, dependency)+"/node_modules", filepath.Join(parent, "node_modules")); err != nil {
+			t.Fatal(err)
+		}
+	}
 	dir := filepath.Join(parent, "project")
 	if err := os.CopyFS(filepath.Join(dir, "node_modules"), node.Files()); err != nil {
 		t.Fatal(err)
@@ -22,43 +34,44 @@ func runNode(t *testing.T, parent string, args ...string) {
 	if err := os.CopyFS(dir, os.DirFS("testdata")); err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command(interpreter, args...)
-	cmd.Dir = dir
-	cmd.Env = []string{"HOME=" + dir} // without the developer's login
+	return &project{t, dir, []string{"HOME=" + dir}} // without the developer's login
+}
+
+// run runs Node.js.
+func (p *project) run(args ...string) {
+	p.t.Helper()
+	cmd := exec.Command(testenv.Program(p.t, "node"), args...)
+	cmd.Dir = p.dir
+	cmd.Env = p.env
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Errorf("%v\n%s", err, out)
+		p.t.Errorf("%v\n%s", err, out)
 	}
 }
 
-// withLibraries returns a directory that has schema libraries and OpenTelemetry.
-func withLibraries(t *testing.T) string {
-	t.Helper()
-	dir := t.TempDir()
-	if err := os.Symlink(testenv.Dependency(t, "tasks-node")+"/node_modules", filepath.Join(dir, "node_modules")); err != nil {
-		t.Fatal(err)
-	}
-	return dir
+func (p *project) checkTypes(file string) {
+	p.t.Helper()
+	tools := testenv.Dependency(p.t, "typescript") + "/node_modules"
+	p.run(tools+"/typescript/bin/tsc", "--noEmit", "--strict", "--skipLibCheck", "--target", "es2022", "--module", "node16",
+		"--typeRoots", tools+"/@types", "--types", "node", file)
 }
 
 // TestIntegrationSDK runs the SDK's tests. The SDK inside of a function is tested with the runtime.
 func TestIntegrationSDK(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	runNode(t, t.TempDir(), "--test", "sdk.test.mjs")
+	newProject(t, "").run("--test", "sdk.test.mjs")
 }
 
 func TestIntegrationTasks(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	runNode(t, withLibraries(t), "--test", "tasks.test.mjs", "traces.test.mjs")
+	newProject(t, "tasks-node").run("--test", "tasks.test.mjs", "traces.test.mjs")
 }
 
 func TestIntegrationCompilerChecksTheCallsOfTasks(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	tools := testenv.Dependency(t, "typescript") + "/node_modules"
-	runNode(t, withLibraries(t), tools+"/typescript/bin/tsc", "--noEmit", "--strict", "--skipLibCheck", "--target", "es2022", "--module", "node16",
-		"--typeRoots", tools+"/@types", "--types", "node", "types.mts")
+	newProject(t, "tasks-node").checkTypes("types.mts")
 }
 
 func TestFilesAreThePackage(t *testing.T) {

@@ -32,15 +32,15 @@ func TestIntegrationLibraries(t *testing.T) {
 	t.Parallel()
 	packages := testenv.Dependency(t, "tasks-python")
 	for _, file := range []string{"test_django.py", "test_pydantic.py", "test_telemetry.py"} {
-		unittest(t, interpreter, packages, "-s", "tests/libraries", "-p", file)
+		unittest(t, interpreter, file, "PYTHONPATH="+packages)
 	}
-	unittest(t, testenv.Dependency(t, "django6")+"/bin/python", "", "-s", "tests/libraries", "-p", "test_django.py")
+	unittest(t, testenv.Dependency(t, "django6")+"/bin/python", "test_django.py")
 }
 
-func unittest(t *testing.T, python, packages string, discover ...string) {
+func unittest(t *testing.T, python, file string, env ...string) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), python, append([]string{"-B", "-m", "unittest", "discover"}, discover...)...)
-	cmd.Env = []string{"HOME=" + t.TempDir(), "PYTHONPATH=" + packages}
+	cmd := exec.CommandContext(t.Context(), python, "-B", "-m", "unittest", "discover", "-s", "tests/libraries", "-p", file)
+	cmd.Env = append(env, "HOME="+t.TempDir())
 	out, err := cmd.CombinedOutput()
 	if err != nil || strings.Contains(string(out), "Ran 0 tests") {
 		t.Errorf("%v: %v\n%s", cmd.Args, err, out)

@@ -6,7 +6,7 @@ const { CoveyError, functionError, platformError, statusError } = require('./err
 const { checkOptions, decodeReply, parseText, within } = require('./invoke.js');
 const { maxBody, maxBytes, maxCalls, packedType } = require('./options_gen.js');
 const { checkAttributes, pack, receiptsOf, submission } = require('./packed.js');
-const { ask, contentOf, optionsOf, receiptOf } = require('./platform.js');
+const { ask, contentOf, joins, optionsOf, receiptOf } = require('./platform.js');
 
 /**
  * @typedef {object | undefined} Via A Client's cluster, or undefined for the module's functions.
@@ -29,13 +29,21 @@ const asJSON = (value) => ({ body: Buffer.from(JSON.stringify(value)), contentTy
 const askJSON = async (via, op, target, content, options, signal) => parseText((await ask(via, op, target, content, options, signal)).body.toString());
 
 /** @type {(via: Via, name: string, payloads: Iterable<unknown>, options?: Fields) => Promise<(string | Receipt)[]>} */
-async function submitAll(via, name, payloads, { each, attributes = {}, type, receipt, ...common } = {}) {
+async function submitAll(via, name, payloads, { each, attributes = {}, type, receipt, tx, ...common } = {}) {
 	const calls = Array.from(checkList(payloads), (payload) => {
 		const options = { ...common, ...each?.(payload) };
 		return /** @type {Submission} */ ({ ...contentOf(payload, options), options: optionsOf(options).filter(([, value]) => (value ?? '') !== '') });
 	});
 	const shared = Object.entries({ ...attributes, type }).filter(([, value]) => value !== undefined).map(([key, value]) => [key, String(value)]);
 	checkAttributes(Object.fromEntries(shared));
+	const receipts = joins(tx, name) ?
+		await require('./outbox.js').insert(via, tx, name, calls.map((call) => ({ ...call, options: [...shared, ...call.options] }))) :
+		await storeAll(via, name, calls, shared);
+	return receipt ? receipts : receipts.map(({ id }) => id);
+}
+
+/** @type {(via: Via, name: string, calls: Submission[], shared: string[][]) => Promise<Receipt[]>} */
+async function storeAll(via, name, calls, shared) {
 	/** @type {Receipt[]} */
 	const receipts = [];
 	const refusals = [];
@@ -58,7 +66,7 @@ async function submitAll(via, name, payloads, { each, attributes = {}, type, rec
 	} catch (err) {
 		throw Object.assign(/** @type {Error} */ (err), { ids: calls.map((_, i) => receipts[i]?.id || undefined) });
 	}
-	return receipt ? receipts : receipts.map(({ id }) => id);
+	return receipts;
 }
 
 /** @type {(payloads: Iterable<unknown>) => Iterable<unknown>} */

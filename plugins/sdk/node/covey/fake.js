@@ -1,10 +1,11 @@
 // fakeCluster, which index.d.ts documents.
 'use strict';
 
+const { checkCall, demand, limit, maxBody } = require('./checks.js');
 const { Context } = require('./context.js');
 const { CoveyError, platformError } = require('./errors.js');
 const { decode, encode, isEager } = require('./invoke.js');
-const { callOptions, maxDelayMillis, maxGroup, maxKey, maxVersionDelayMillis, priorities, states } = require('./options_gen.js');
+const { callOptions, priorities, states } = require('./options_gen.js');
 const { checkAttributes } = require('./packed.js');
 const { cut, withJSON, withReceipt } = require('./remote.js');
 const shared = require('./shared.js');
@@ -15,9 +16,6 @@ const shared = require('./shared.js');
  * @typedef {(event: any, context: any) => unknown} Handler
  * @typedef {{ body: Buffer, contentType: string, options: Fields }} Request
  */
-
-const day = 24 * 3600 * 1000;
-const maxBody = 6 << 20; // the default of --max-body
 
 class FakeCluster {
 	/** @type {Fields[]} */
@@ -150,7 +148,7 @@ class FakeCluster {
 			dedup: options['covey-dedup'] || undefined, replace: 'covey-replace' in options, delay: Number(options['covey-delay'] ?? 0),
 			attributes: withoutOptions(options), status: 'waiting', attempts: 0,
 		};
-		checkOptions(call);
+		checkCall(call);
 		this.#records.set(call.id, { call, request, accepted: new Date(), waits: 0 });
 		return call;
 	}
@@ -256,7 +254,7 @@ class FakeCluster {
 
 	/** @type {(group: string, counts?: (call: Fields) => boolean) => Fields} */
 	#counts(group, counts = () => true) {
-		checkOptions({ target: '', group, priority: 'normal', delay: 0 });
+		checkCall({ target: '', group, priority: 'normal', delay: 0 });
 		const own = this.calls.filter((call) => call.group === group && counts(call));
 		return { group, total: own.length, ...Object.fromEntries(states.map((state) => [state, own.filter((call) => call.status === state).length])) };
 	}
@@ -477,34 +475,6 @@ function asReported(err) {
 	}
 	const type = [err?.name, err?.constructor?.name, err?.code].find((name) => typeof name === 'string' && name !== 'Error') ?? 'Error';
 	return new CoveyError(type, String(err?.message ?? err), { unhandled: true, remoteStack: err?.stack, cause: err });
-}
-
-/**
- * Refuses what wire.CallOptions.Validate does. The conformance suite compares the two.
- * @param {Fields} call
- */
-function checkOptions({ target, group = 'none', priority, key = '', dedup = '', replace, delay }) {
-	demand(Buffer.byteLength(group) <= maxGroup, `a group's name can have at most ${maxGroup} bytes`);
-	demand(!/^\.\.?$|^ | $|\p{Cc}/u.test(group), `a group cannot have the name ${JSON.stringify(group)}`);
-	demand(priorities.includes(priority), `the priority must be high, normal or low, not ${priority}`);
-	demand(Math.max(Buffer.byteLength(key), Buffer.byteLength(dedup)) <= maxKey, `key and dedup can have at most ${maxKey} bytes`);
-	demand(!replace || dedup !== '', 'replace needs dedup, which says what to replace');
-	const most = /:\d+$/.test(target) ? maxVersionDelayMillis : maxDelayMillis;
-	demand(delay <= most, `the delay can be at most ${most / day} days`);
-}
-
-/** @type {(condition: boolean, message: string) => void} */
-function demand(condition, message) {
-	if (!condition) {
-		throw platformError('InvalidRequest', message);
-	}
-}
-
-/** @type {(what: string, size: number, most: number) => void} */
-function limit(what, size, most) {
-	if (size > most) {
-		throw platformError('TooLarge', `${what} has ${size} bytes; the limit is ${most}`);
-	}
 }
 
 module.exports = { FakeCluster };

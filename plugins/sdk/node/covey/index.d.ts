@@ -227,7 +227,17 @@ export interface WithReceipt {
 	receipt: true;
 }
 
-export interface SubmitOptions extends EventOptions {
+/** A `Client` of pg, such as one from `pool.connect()`, or the argument of Prisma's interactive `$transaction`. */
+export type Transaction =
+	| { query(text: string, values: any[]): Promise<unknown>; escapeLiteral(text: string): string }
+	| { $executeRawUnsafe(text: string, ...values: any[]): Promise<unknown>; $connect?: undefined };
+
+interface InTransaction {
+	/** Makes each call a row of the table `covey_outbox` in this PostgreSQL transaction. It runs only if that commits. The cluster is not contacted. */
+	tx?: Transaction;
+}
+
+export interface SubmitOptions extends EventOptions, InTransaction {
 	/** The milliseconds after which `submit` gives up. Outside a function, the default is ten seconds without progress. */
 	timeout?: number;
 	/** That of an earlier `submit`'s error. The cluster then stores the call only if it has not yet. */
@@ -242,7 +252,7 @@ export function submit<In = Payload>(name: string, payload: In, options: SubmitO
  */
 export function submit<In = Payload>(name: string, payload?: In, options?: SubmitOptions): Promise<string>;
 
-export interface SubmitAllOptions<In> extends Omit<EventOptions, 'dedup' | 'replace'> {
+export interface SubmitAllOptions<In> extends Omit<EventOptions, 'dedup' | 'replace'>, InTransaction {
 	/** Returns further options for one payload, such as its `dedup` or its `group`. */
 	each?: (payload: In) => Omit<EventOptions, 'attributes' | 'type'>;
 }

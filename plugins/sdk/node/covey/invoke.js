@@ -142,8 +142,8 @@ const isEager = () => process.env.COVEY_EAGER === '1';
 // backend returns what serves the operations of a Client with that cluster, or of the module if it is undefined.
 // It has ask, as shared.host does.
 function backend(remote, context, what) {
-	if (!shared.fake && isEager()) {
-		return require('./eager.js').before((outer) => usualBackend(remote, outer, what));
+	if (!shared.fake && shared.eager && isEager()) {
+		return shared.eager().before((outer) => usualBackend(remote, outer, what));
 	}
 	return usualBackend(remote, context, what);
 }

@@ -3,7 +3,7 @@
 
 const shared = require('./shared.js');
 const { CoveyError } = require('./errors.js');
-const { backend, checkOptions, encode, parseValue, within } = require('./invoke.js');
+const { backend, checkOptions, encode, isEager, parseValue, within } = require('./invoke.js');
 const { isExact, strictJSON } = require('./json.js');
 
 const emptyBody = { body: Buffer.alloc(0), contentType: '' };
@@ -47,11 +47,27 @@ function contentOf(payload, { contentType }) {
 	return { body: encoded.body, contentType: contentType ?? encoded.contentType };
 }
 
+/**
+ * Reports whether a submission becomes part of a transaction. A stub, a fake and COVEY_EAGER take the call instead.
+ * @type {(tx: unknown, name: string) => boolean}
+ */
+function joins(tx, name) {
+	if (tx === undefined || tx === null) {
+		return false;
+	}
+	const isFaked = shared.fake || Object.hasOwn(shared.storage.getStore() ?? {}, 'platform');
+	return !isFaked && !(isEager() && shared.tasks?.has(name));
+}
+
 // submit stores a call and resolves to its id, or to its receipt if the options ask for that.
 async function submit(remote, name, payload, options = {}) {
-	checkOptions(options, [...callOptions, 'receipt', 'retryId', 'timeout']);
+	checkOptions(options, [...callOptions, 'receipt', 'retryId', 'timeout', 'tx']);
 	const pairs = [...optionsOf(options), ['covey-retry-id', options.retryId]];
 	const content = contentOf(payload, options);
+	if (joins(options.tx, name)) {
+		const [receipt] = await require('./outbox.js').insert(remote, options.tx, name, [{ ...content, options: pairs }]);
+		return options.receipt ? receipt : receipt.id;
+	}
 	try {
 		const { metadata } = await within(options.timeout, undefined, (signal) => ask(remote, 'submit', name, content, pairs, signal, options.timeout));
 		return options.receipt ? receiptOf(metadata) : receiptOf(metadata).id;
@@ -266,7 +282,7 @@ async function* parts(chunks) {
  * @type {(options?: { each?: (payload: unknown) => object }) => object}
  */
 function bulkOptions(options = {}) {
-	const { each } = checkOptions(options, [...callOptions, 'each', 'receipt']);
+	const { each } = checkOptions(options, [...callOptions, 'each', 'receipt', 'tx']);
 	const own = callOptions.filter((name) => name !== 'attributes' && name !== 'type');
 	return { ...options, each: each && ((payload) => checkOptions(each(payload), own)) };
 }
@@ -275,4 +291,4 @@ async function progress(value) {
 	await ask(undefined, 'progress', '', { body: Buffer.from(strictJSON(value)), contentType: 'application/json' });
 }
 
-module.exports = { Bucket, Source, Store, ask, bulkOptions, contentOf, optionsOf, progress, receiptOf, submit };
+module.exports = { Bucket, Source, Store, ask, bulkOptions, contentOf, joins, optionsOf, progress, receiptOf, submit };

@@ -44,6 +44,11 @@ class Remote {
 		this.#given = given;
 	}
 
+	/** @returns {string} */
+	get app() {
+		return this.#given.app || process.env.COVEY_APP || 'default';
+	}
+
 	/** @type {(context: unknown, op: string, target: string, body: Uint8Array, extras: Extras) => Promise<Reply>} */
 	async ask(_, op, target, body, extras) {
 		if (op === 'progress') {
@@ -61,7 +66,7 @@ class Remote {
 			clusters.set(key, this.#cluster);
 		}
 		// The caller may change its buffer while a request still has it, as an upload does.
-		const operation = new Operation(this.#cluster.transport, this.#given.app || process.env.COVEY_APP || 'default', target, Buffer.from(body), extras);
+		const operation = new Operation(this.#cluster.transport, this.app, target, Buffer.from(body), extras);
 		if ((op === 'submit' || op === 'invoke') && !headerValue.test(operation.contentType)) { // A node would refuse all calls of a shared request.
 			throw platformError('InvalidRequest', `${JSON.stringify(operation.contentType)} is not a content type`);
 		}

@@ -26,6 +26,8 @@ if (!globalThis[key]) {
 		// tasks.js makes these two maps, by name. A copy of an earlier release does not know them.
 		tasks: undefined,
 		middleware: undefined,
+		// eager loads eager.js. tasks.js sets it, because only a process with tasks can run any at once.
+		eager: undefined,
 	};
 	Object.defineProperty(globalThis, key, { value: shared });
 }

@@ -25,6 +25,7 @@ const { isMonitored, monitor } = require('./telemetry.js');
 const declared = shared.tasks ??= new Map();
 /** @type {Map<string, Middleware>} */
 const middleware = shared.middleware ??= new Map();
+shared.eager ??= () => require('./eager.js');
 
 /** @type {Record<string, [expected: string, accepts: (value: any) => boolean]>} */
 const kinds = {

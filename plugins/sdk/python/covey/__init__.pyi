@@ -112,6 +112,7 @@ class _Options(TypedDict, total=False):
     attributes: Mapping[str, object] | None
     timeout: _Seconds | None
     retry_id: str | None
+    tx: object
     client: Client | None
 
 class Context:
@@ -352,6 +353,7 @@ class Client:
         attributes: Mapping[str, object] | None = None,
         timeout: _Seconds | None = None,
         retry_id: str | None = None,
+        tx: object = None,
     ) -> CallID: ...
     async def asubmit(
         self,
@@ -367,6 +369,7 @@ class Client:
         attributes: Mapping[str, object] | None = None,
         timeout: _Seconds | None = None,
         retry_id: str | None = None,
+        tx: object = None,
     ) -> CallID: ...
     def submit_all(
         self,
@@ -379,6 +382,7 @@ class Client:
         delay: _Seconds | datetime | None = None,
         attributes: Mapping[str, object] | None = None,
         each: Callable[[_Payload], Mapping[str, Any]] | None = None,
+        tx: object = None,
     ) -> list[CallID]: ...
     async def asubmit_all(
         self,
@@ -391,6 +395,7 @@ class Client:
         delay: _Seconds | datetime | None = None,
         attributes: Mapping[str, object] | None = None,
         each: Callable[[_Payload], Mapping[str, Any]] | None = None,
+        tx: object = None,
     ) -> list[CallID]: ...
     def status(self, id: str, *, app: str | None = None) -> dict[str, Any]: ...
     async def astatus(self, id: str, *, app: str | None = None) -> dict[str, Any]: ...

@@ -11,8 +11,8 @@ from base64 import b64decode
 from ._errors import Cancelled, Error, NotFound, NotStarted, Timeout, function_error, status_error
 from ._host import CallID, Reply, encode
 from ._options_gen import MAX_BODY, MAX_BYTES, MAX_CALLS, PACKED_TYPE
-from ._packed import call_ids, check_attributes, pack, submission
-from ._platform import Operations, _call_id, _call_options, _millis, _options, _sync_and_async, _traced
+from ._packed import _Submission, call_ids, check_attributes, pack
+from ._platform import Operations, _call_id, _call_options, _joins, _millis, _options, _sync_and_async, _traced
 
 TYPE_CHECKING = False  # Importing typing would slow a function's first call.
 if TYPE_CHECKING:
@@ -68,36 +68,23 @@ class Client(Operations):
         delay: float | timedelta | datetime | None = None,
         attributes: Mapping[str, object] | None = None,
         each: Callable[[Any], Mapping[str, Any]] | None = None,
+        tx: object = None,
     ) -> Steps[list[CallID]]:
         """Submit one call for each payload, up to 256 in a request, and return their ids.
 
         The options are those of submit. each returns further ones for a payload, such as its dedup or its group.
-        If some calls are not stored, the Error's ids has an id or None for each payload.
+        If some calls are not stored, the Error's ids has an id or None for each payload. With tx, one invalid call keeps all from being inserted.
         """
         if isinstance(payloads, (str, bytes, dict)):
             raise TypeError(f"payloads is one {type(payloads).__name__}; pass a list, or use submit")
         check_attributes(dict(_options(attributes)))
         common = {"group": group, "priority": priority, "key": key, "delay": delay}
-        calls = [_Submission(payload, **{**common, **(each(payload) if each else {})}) for payload in payloads]
-        ids: list[CallID | None] = []
-        refusals = []
-        try:
-            for batch in _batches(calls):
-                if len(batch[0].body) > MAX_BODY:
-                    reply = yield "submit", name, batch[0].body, batch[0].content_type, [*batch[0].options(attributes), *_traced()]
-                    ids.append(_call_id(reply))
-                    continue
-                request = {"attributes": dict(_options(attributes)), "calls": [call.fields() for call in batch]}
-                answer = (yield "submit-all", name, pack(request, [call.body for call in batch]), PACKED_TYPE, _traced()).json()
-                ids += call_ids(answer)
-                refusals += answer.get("refused", ())
-            if refusals:
-                first = f"the first is number {ids.index(None)}: {refusals[0]['reason']}"
-                raise Error("InvalidRequest", f"{len(refusals)} of {len(calls)} calls were refused; {first}", platform=True)
-        except Error as err:
-            err.ids = [*ids, *[None] * (len(calls) - len(ids))]
-            raise
-        return [id_ for id_ in ids if id_]
+        calls = [_submission_of(payload, **{**common, **(each(payload) if each else {})}) for payload in payloads]
+        if _joins(tx, name):
+            from ._outbox import submit
+
+            return (yield from submit(self._remote, tx, name, calls, _options(attributes), _traced()))
+        return (yield from _Storer(self._remote)._store(name, calls, attributes))
 
     submit_all, asubmit_all = _sync_and_async(_submit_all)
 
@@ -163,6 +150,38 @@ class Client(Operations):
 
 # Its methods are the module's functions.
 module = Client.__new__(Client)
+
+
+class _Storer:
+    """Sends many calls to a Client's cluster, or to the module's."""
+
+    def __init__(self, remote: Any) -> None:
+        self._remote = remote
+
+    def _store(self, name: str, calls: Sequence[_Submission], attributes: Mapping[str, object] | None) -> Steps[list[CallID]]:
+        ids: list[CallID | None] = []
+        refusals = []
+        try:
+            for batch in _batches(calls):
+                if len(batch[0].body) > MAX_BODY:
+                    given_id = _options(None, **{"retry-id": batch[0].id or None})
+                    options = [*_options(attributes), *batch[0].options, *given_id, *_traced()]
+                    reply = yield "submit", name, batch[0].body, batch[0].content_type, options
+                    ids.append(_call_id(reply))
+                    continue
+                request = {"attributes": dict(_options(attributes)), "calls": [call.fields() for call in batch]}
+                answer = (yield "submit-all", name, pack(request, [call.body for call in batch]), PACKED_TYPE, _traced()).json()
+                ids += call_ids(answer)
+                refusals += answer.get("refused", ())
+            if refusals:
+                first = f"the first is number {ids.index(None)}: {refusals[0]['reason']}"
+                raise Error("InvalidRequest", f"{len(refusals)} of {len(calls)} calls were refused; {first}", platform=True)
+        except Error as err:
+            err.ids = [*ids, *[None] * (len(calls) - len(ids))]
+            raise
+        return [id_ for id_ in ids if id_]
+
+    store, _ = _sync_and_async(_store)
 
 
 class Selection:
@@ -287,28 +306,18 @@ def _failure(call: Fields) -> Error:
     return Error(call.get("error_type") or "Failed", call.get("reason", ""), platform=True)
 
 
-class _Submission:
-    """One call of submit_all."""
-
-    def __init__(self, payload: object, **options: Any) -> None:
-        self.body, content_type = encode(payload)
-        self.content_type = content_type or "application/octet-stream"
-        self._options = _call_options(None, **options)
-
-    def options(self, attributes: Mapping[str, object] | None) -> list[tuple[str, str]]:
-        return _options(attributes) + self._options
-
-    def fields(self) -> Fields:
-        return submission(self.body, self.content_type, dict(self._options))
+def _submission_of(payload: object, **options: Any) -> _Submission:
+    body, content_type = encode(payload)
+    return _Submission(body, content_type or "application/octet-stream", _call_options(None, **options))
 
 
-def _batches(calls: list[_Submission]) -> Iterator[list[_Submission]]:
+def _batches(calls: Sequence[_Submission]) -> Iterator[list[_Submission]]:
     """Split calls into requests, in order. A large call is alone in its list."""
     batch: list[_Submission] = []
     size = 0
     for call in calls:
         # Keys count too, so that the request's JSON stays within its own limit.
-        cost = MAX_BYTES if len(call.body) > MAX_BODY else len(call.body) + sum(len(value) for _, value in call._options) + 1
+        cost = MAX_BYTES if len(call.body) > MAX_BODY else len(call.body) + sum(len(value) for _, value in call.options) + 1
         if batch and (len(batch) == MAX_CALLS or size + cost > MAX_BYTES):
             yield batch
             batch, size = [], 0

@@ -10,24 +10,22 @@ import io
 import json
 import threading
 import traceback
-import unicodedata
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timezone
 from typing import Any
 
 from . import _bridge, _host
+from ._checks import _MAX_BODY, _limit, _require, check_options
 from ._context import Context, _current
 from ._errors import Error, NotFound
 from ._host import Reply, decode_payload, encode, receipt
-from ._options_gen import MAX_DELAY_MILLIS, MAX_GROUP, MAX_KEY, MAX_VERSION_DELAY_MILLIS, OPTIONS, PRIORITIES, STATES
+from ._options_gen import OPTIONS, PRIORITIES, STATES
 from ._packed import check_attributes
 from ._stores import Platform
 
 Handler = Callable[[Any, Any], Any]
 
-_DAY = 24 * 3600
-_MAX_BODY = 6 << 20  # the default of --max-body
 _OPTIONS = {*OPTIONS, "covey-timeout", "covey-retry-id", "covey-trace"}
 
 
@@ -205,7 +203,7 @@ class Cluster:
         may_inherit = (op == "submit" or target.startswith("queue/")) and "@" not in target
         if context and may_inherit and "covey-no-group" not in request.attributes:
             call.group = call.group or context.group or None
-        _check(call)
+        check_options(target, request.attributes)
         if op == "send":
             _limit("the payload", len(request), _MAX_BODY)
             is_plain = not (call.group or call.replace or call.delay) and call.priority == "normal"
@@ -286,7 +284,7 @@ class Cluster:
         call._cancel()
 
     def _group(self, name: str, _: object, counts: Callable[[Call], bool] = lambda _: True) -> Any:
-        _check(Call("", "", None, group=name))
+        check_options("", {"covey-group": name})
         states = [call.status for call in self.calls if call.group == name and counts(call)]
         return {"group": name, "total": len(states), **{state: states.count(state) for state in STATES}}
 
@@ -439,26 +437,3 @@ def _as_reported(err: Exception) -> Error:
         reported = Error(type(err).__name__, str(err), unhandled=True, stack="".join(traceback.format_exception(type(err), err, err.__traceback__)))
     reported.__cause__ = err
     return reported
-
-
-def _check(call: Call) -> None:
-    """Refuse what wire.CallOptions.Validate does. The conformance suite compares the two."""
-    group = call.group or "none"
-    has_control = any(unicodedata.category(c) == "Cc" for c in group)
-    _require(len(group.encode()) <= MAX_GROUP, f"a group's name can have at most {MAX_GROUP} bytes")
-    _require(group not in (".", "..") and group == group.strip(" ") and not has_control, f"a group cannot have the name {group!r}")
-    _require(call.priority in PRIORITIES, f"the priority must be high, normal or low, not {call.priority!r}")
-    _require(all(len((key or "").encode()) <= MAX_KEY for key in (call.key, call.dedup)), f"key and dedup can have at most {MAX_KEY} bytes")
-    _require(not call.replace or bool(call.dedup), "replace needs dedup, which says what to replace")
-    seconds = (MAX_VERSION_DELAY_MILLIS if call.target.partition(":")[2].isdigit() else MAX_DELAY_MILLIS) // 1000
-    _require(call.delay <= seconds, f"the delay can be at most {seconds // _DAY} days")
-
-
-def _require(condition: bool, message: str) -> None:
-    if not condition:
-        raise Error("InvalidRequest", message, platform=True)
-
-
-def _limit(what: str, size: int, limit: int) -> None:
-    if size > limit:
-        raise Error("TooLarge", f"{what} has {size} bytes; the limit is {limit}", platform=True)

@@ -48,3 +48,16 @@ def call_ids(answer: Fields) -> list[CallID | None]:
             originals.remove(id_)
             id_.duplicate = True
     return ids
+
+
+class _Submission:
+    """One call of submit_all, or of a transaction."""
+
+    id = ""  # Unless it is set, the call gets one when it is sent.
+
+    def __init__(self, body: bytes, content_type: str, options: list[tuple[str, str]]) -> None:
+        self.body, self.content_type, self.options = body, content_type, options
+
+    def fields(self) -> Fields:
+        fields = submission(self.body, self.content_type, dict(self.options))
+        return {**fields, "id": self.id} if self.id else fields

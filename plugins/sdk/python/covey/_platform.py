@@ -30,6 +30,17 @@ def _backend(remote):
     return found
 
 
+def _is_in_memory(name: str) -> bool:
+    """Return whether a fake or COVEY_EAGER takes the calls of a function or a task."""
+    is_eager = os.environ.get("COVEY_EAGER") == "1" and name in _host.tasks
+    return is_eager or _host._fake is not None
+
+
+def _joins(tx: object, name: str) -> bool:
+    """Return whether a submission becomes part of a transaction."""
+    return tx is not None and tx is not False and not _is_in_memory(name)
+
+
 def _traced():
     """Return the option that continues OpenTelemetry's current span, if the program has one."""
     if "opentelemetry.trace" not in sys.modules:
@@ -44,6 +55,7 @@ def _sync_and_async(steps):
 
     steps is a generator function. It yields each request as (op, target, body, content type,
     options) and is resumed with the Reply or the error. To pause, it yields the seconds.
+    For other work, it yields an object with the methods run and arun.
     """
 
     @functools.wraps(steps)
@@ -59,6 +71,8 @@ def _sync_and_async(steps):
             try:
                 if type(step) is float:
                     result = time.sleep(step)
+                elif type(step) is not tuple:
+                    result = step.run()
                 else:
                     result = _backend(self._remote).call(*step[:4], current(), step[4])
             except Exception as err:
@@ -79,6 +93,8 @@ def _sync_and_async(steps):
                     import asyncio
 
                     result = await asyncio.sleep(step)
+                elif type(step) is not tuple:
+                    result = await step.arun()
                 else:
                     result = await _backend(self._remote).acall(*step[:4], current(), step[4])
             except Exception as err:
@@ -390,7 +406,8 @@ class Operations:
     invoke, ainvoke = _sync_and_async(_invoke)
 
     def _submit(
-        self, name, payload=None, *, group=None, priority=None, key=None, dedup=None, replace=False, delay=None, attributes=None, timeout=None, retry_id=None
+        self, name, payload=None, *, group=None, priority=None, key=None, dedup=None, replace=False, delay=None, attributes=None, timeout=None, retry_id=None,
+        tx=None,
     ):
         """Invoke a function asynchronously and return its CallID once it is persisted.
 
@@ -404,10 +421,16 @@ class Operations:
         delay: the seconds, or the timedelta, before the call may begin. An aware datetime names that moment instead.
         timeout: the seconds after which submit gives up. Outside a function, the default is ten seconds without progress.
         retry_id: that of an earlier submit's error. The cluster then stores the call only if it has not yet.
+        tx: a PostgreSQL connection, cursor or session of psycopg, SQLAlchemy or Django. The call becomes a row of the
+        table covey_outbox in its transaction, and runs only if that commits. The cluster is not contacted.
 
         NotStarted means that the call is not stored, and an Error of the type OutcomeUnknown that it may be.
         """
         options = _call_options(attributes, group=group, priority=priority, key=key, delay=delay, dedup=dedup, replace=replace)
+        if _joins(tx, name):
+            from ._outbox import submit_one
+
+            return (yield from submit_one(self._remote, tx, name, encode_payload(payload), options, retry_id, _traced()))
         options += _traced()
         if timeout is not None or retry_id is not None:
             options += _options(None, timeout=_millis(timeout), **{"retry-id": retry_id})

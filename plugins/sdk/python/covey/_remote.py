@@ -16,7 +16,7 @@ from urllib.parse import parse_qsl, quote, urlencode
 
 from . import _merge, _settings
 from ._errors import Conflict, Error, NotStarted, Timeout, status_error
-from ._host import Reply, receipt
+from ._host import Reply, _app_of, receipt
 from ._http import IO, LARGE, Blocking, Response, run
 from ._options_gen import MAX_BODY, OPTIONS, PACKED_TYPE
 from ._packed import call_ids, check_attributes, pack, submission
@@ -79,12 +79,11 @@ class Remote:
             raise RuntimeError("only a handler can report progress; in a test, see covey.testing")
         if self._settings is None:
             self._settings = _settings.find(*self._given)
-        app = self._app or os.environ.get("COVEY_APP") or "default"
-        operation = _Operation(io, self._settings, app, op, target, bytes(body), content_type, dict(options))
+        operation = _Operation(io, self._settings, _app_of(self), op, target, bytes(body), content_type, dict(options))
         if op != "submit":
             return await operation.run()
         check_attributes(operation.attributes)
-        if not re.fullmatch(r"[0-9A-Z]{26}", operation.options.get("covey-retry-id", "0" * 26)):
+        if not re.fullmatch(r"[0-9A-Z]{26}|tx-[0-9a-f]{32}", operation.options.get("covey-retry-id", "0" * 26)):
             raise _invalid("retry_id must be that of an earlier submission's error; for a key of your own, use dedup")
         return await _merge.submit(io, (self._settings, operation.app, target), operation)
 
@@ -219,7 +218,8 @@ class _Operation:
     async def _submit_all(self) -> Reply:
         head, _, payloads = self.body.partition(b"\n")
         request = {**json.loads(head), "key": new_id()}
-        return Reply(json.dumps(await self._store(request, [payloads], new_ids(len(request["calls"])), "publishes")).encode())
+        ids = [call.get("id", id_) for call, id_ in zip(request["calls"], new_ids(len(request["calls"])))]
+        return Reply(json.dumps(await self._store(request, [payloads], ids, "publishes")).encode())
 
     async def _store(self, request: dict[str, Any], payloads: list[bytes], ids: list[str], repeat: str) -> Any:
         """Give a request's calls their ids, and add those to the answer, with "" for a refused call."""

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Mapping
 from types import GenericAlias
 from typing import Any
 
-from . import _host, _middleware
+from . import _atomic, _host, _middleware
 from ._calls import module as _module_client
 from ._errors import Error
 from ._host import CallID
@@ -21,7 +21,7 @@ from ._parameters import Parameters
 
 _declared: list[Task] = []
 
-_OPTIONS = frozenset(("group", "priority", "key", "dedup", "replace", "delay", "attributes", "timeout", "retry_id", "client"))
+_OPTIONS = frozenset(("group", "priority", "key", "dedup", "replace", "delay", "attributes", "timeout", "retry_id", "tx", "client"))
 # The settings, which are the fields of Task in plugins/frame/task.go.
 _DURATIONS = ("timeout", "min_backoff", "max_backoff", "max_age")
 _COUNTS = ("attempts", "max_concurrency", "group_max_concurrency")
@@ -107,7 +107,10 @@ class Task:
         return Arguments(self._parameters().bind(args, kwargs))
 
     def submit(self, /, *args: Any, **kwargs: Any) -> CallID:
-        """Store a call, as covey.submit does, and return its CallID. An argument that does not fit its parameter raises TypeError."""
+        """Store a call, as covey.submit does, and return its CallID. An argument that does not fit its parameter raises TypeError.
+
+        Inside Django's atomic(), the call runs only if the transaction commits. With the option tx=False, it is stored at once.
+        """
         client, submission = self._prepare([self.bind(*args, **kwargs)])
         with _middleware.submitting(submission):
             return client.submit(self.name, *self._payloads(submission), **_all_options(submission))
@@ -116,7 +119,7 @@ class Task:
         """The async version of submit."""
         client, submission = self._prepare([self.bind(*args, **kwargs)])
         with _middleware.submitting(submission):
-            return await client.asubmit(self.name, *self._payloads(submission), **_all_options(submission))
+            return await client.asubmit(self.name, *self._payloads(submission), **await _aall_options(submission))
 
     def submit_all(self, calls: Iterable[Arguments], *, each: Callable[[Any], Mapping[str, Any]] | None = None) -> list[CallID]:
         """Store one call for each result of bind, as covey.submit_all does. each gets a call's arguments, and returns its own options."""
@@ -128,7 +131,8 @@ class Task:
         """The async version of submit_all."""
         client, submission = self._prepare(calls)
         with _middleware.submitting(submission):
-            return await client.asubmit_all(self.name, self._payloads(submission), each=_in_order(each, submission), **_all_options(submission))
+            options = await _aall_options(submission)
+            return await client.asubmit_all(self.name, self._payloads(submission), each=_in_order(each, submission), **options)
 
     def _prepare(self, calls: Iterable[Arguments]) -> tuple[Any, Submission]:
         """Return the client to submit with, and what the middleware sees."""
@@ -167,7 +171,11 @@ class Task:
 
 
 def _all_options(submission: Submission) -> dict[str, Any]:
-    return {**submission.options, "attributes": submission.attributes}
+    return _atomic.with_default(submission.task, {**submission.options, "attributes": submission.attributes})
+
+
+async def _aall_options(submission: Submission) -> dict[str, Any]:
+    return await _atomic.awith_default(submission.task, {**submission.options, "attributes": submission.attributes})
 
 
 def _in_order(each: Callable[[Any], Mapping[str, Any]] | None, submission: Submission) -> Callable[[Any], Mapping[str, Any]] | None:
