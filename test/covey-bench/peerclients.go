@@ -24,7 +24,7 @@ const taskName = "task"
 // runDriver is the process that submits calls to a system in Go. Its requests go to the servers in turn.
 func runDriver(ctx context.Context, system string, servers []string) error {
 	open := map[string]func(context.Context, []string) (driver.Client, error){
-		"covey": coveyClient, "jetstream": jetStreamClient, "restate": restateClient,
+		"covey": coveyClient, "outbox": outboxClient, "jetstream": jetStreamClient, "restate": restateClient,
 	}[system]
 	c, err := open(ctx, servers)
 	if err != nil {

@@ -74,6 +74,8 @@ type contest struct {
 	name, language string
 	nodes          int
 	durable        bool
+	// transactional means that each call is submitted in a PostgreSQL transaction.
+	transactional bool
 	// loads run in every variant but 20ms, which has those in waiting.
 	loads, waiting []string
 	peer           string
@@ -85,6 +87,7 @@ type contest struct {
 func contests() []contest {
 	return []contest{
 		{name: "go", language: "go", nodes: 1, loads: []string{"one", "many", "batch", "drain"}, waiting: []string{"many", "drain"}, peer: "River", startPeer: startRiver},
+		{name: "tx", language: "go", nodes: 1, transactional: true, loads: []string{"one", "many"}, peer: "River", startPeer: startRiver},
 		{name: "nodejs", language: "nodejs", nodes: 1, loads: []string{"trip", "many", "drain"}, waiting: []string{"many", "drain"}, peer: "BullMQ", startPeer: startBullMQ},
 		{name: "python", language: "python", nodes: 1, loads: []string{"many"}, waiting: []string{"many"}, peer: "Celery", startPeer: startCelery},
 		{name: "three", language: "go", nodes: 3, loads: []string{"trip", "many"}, peer: "JetStream", startPeer: startJetStream},

@@ -49,6 +49,8 @@ func (b *bench) coveyStarter(binary string) func(context.Context, *queueSystem) 
 		}
 		s.env = append(s.env, "COVEY_ADDR="+addresses[0], "COVEY_TOKEN="+s.cluster.token, "NODE_PATH="+sdks+"/node", "PYTHONPATH="+sdks+"/python")
 		switch {
+		case s.contest.transactional:
+			return s.startOutbox(ctx, binary)
 		case s.contest.durable || s.contest.language == "go":
 			return s.startOwnDriver(ctx, "covey", addresses...)
 		case s.contest.language == "nodejs":
@@ -110,11 +112,11 @@ func (s *queueSystem) startOwnDriver(ctx context.Context, system string, servers
 
 func startRiver(ctx context.Context, s *queueSystem) error {
 	s.settings = "MaxWorkers 2,000, FetchCooldown 2 ms, FetchPollInterval 20 ms, 32 connections; PostgreSQL with shared_buffers 1 GB and max_wal_size 4 GB"
-	database, err := s.servers.startPostgres(ctx, "--shared_buffers=1GB", "--max_wal_size=4GB")
+	database, err := s.startDatabase(ctx)
 	if err != nil {
-		return fmt.Errorf("start PostgreSQL: %w; run scripts/install-test-deps", err)
+		return err
 	}
-	s.env = append(s.env, "DATABASE_URL=postgres://postgres@"+database+"?pool_max_conns=32")
+	s.env = append(s.env, "DATABASE_URL="+databaseURL(database))
 	if err := migrateRiver(ctx, s.env); err != nil {
 		return err
 	}

@@ -175,9 +175,10 @@ func (s *queueSystem) hold(ctx context.Context, held bool) (err error) {
 
 // await waits until every call has a recorded outcome.
 func (s *queueSystem) await(ctx context.Context) error {
-	if s.cluster == nil {
-		_, err := s.ask(driver.Order{Kind: driver.Await})
-		return err
+	if s.cluster == nil || s.contest.transactional {
+		if _, err := s.ask(driver.Order{Kind: driver.Await}); err != nil || s.cluster == nil {
+			return err
+		}
 	}
 	queues, err := s.cluster.awaitEmpty(ctx, "async/"+taskName, time.Minute)
 	q, found := queues["async/"+taskName]
