@@ -66,6 +66,7 @@ nav:
           - Apps and releases: guides/apps.md
           - Events and triggers: guides/events.md
           - Background calls: guides/calls.md
+          - Inside a transaction: guides/transactions.md
           - Groups: guides/groups.md
           - Tables: guides/tables.md
           - Buckets: guides/buckets.md
