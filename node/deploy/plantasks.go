@@ -54,9 +54,12 @@ func (p *planner) taskSchedules(spec *wire.AppSpec) map[string]wire.TriggerSpec 
 			}
 		}
 	}
+	if !p.Provisional {
+		return schedules
+	}
 	for _, t := range p.Before.Triggers(p.app) {
 		covered := spec.Only == "" || p.ownerOf(t.GetFunction()) == spec.Only
-		if _, known := schedules[t.GetName()]; p.Provisional && covered && !known && isTaskSchedule(t) {
+		if _, known := schedules[t.GetName()]; covered && !known && isTaskSchedule(t) {
 			schedules[t.GetName()] = SpecOfTrigger(state.DefinitionOf(t))
 		}
 	}
