@@ -167,6 +167,7 @@ func TestIntegrationTasksFailTheStart(t *testing.T) {
 		{"tasks", map[string]string{"main.py": one}, "there is no task in tasks.py; decorate"},
 		{"tasks:mail, shop/sms.py", map[string]string{"mail.py": one, "shop/sms.py": one}, "mail.send (line 2) and shop.sms.send (line 2) both have the name send"},
 		{"tasks:mail", map[string]string{"tasks.py": one}, "No module named 'mail'"},
+		{"tasks:mail", map[string]string{"mail.py": "from mailbox2 import send", "mailbox2.py": one}, "there is no task in mail;"},
 		{"tasks", map[string]string{"tasks.py": one + "import os\npipe = os.pipe()"}, "or set `concurrency: 1`"},
 	} {
 		if _, err := loadTasks(t, c.handler, c.files).conn.Ready(t.Context()); err == nil || !strings.Contains(err.Error(), c.want) {
@@ -179,7 +180,7 @@ func TestIntegrationDjangosTasksAreFoundWithoutAList(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	packages := testenv.Dependency(t, "tasks-python")
-	for _, handler := range []string{"tasks", "tasks:shop.extra"} {
+	for _, handler := range []string{"tasks", "tasks:shop.extra,shop,mail"} {
 		f := loadTasks(t, handler, map[string]string{
 			"manage.py": `import os; os.environ.setdefault("DJANGO_SETTINGS_MODULE", "settings")`,
 			"settings.py": `INSTALLED_APPS = ["django.contrib.contenttypes", "shop", "mail"]

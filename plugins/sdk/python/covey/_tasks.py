@@ -184,10 +184,13 @@ def _in_order(each: Callable[[Any], Mapping[str, Any]] | None, submission: Submi
     return each and (lambda _: each(next(calls)))
 
 
-def served() -> dict[str, Task]:
-    """Return the tasks of the loaded modules by name, ready to run. Raises Error if two have one name."""
+def served(within: Iterable[str] = ()) -> dict[str, Task]:
+    """Return the tasks of the loaded modules by name, or only of those within some modules or packages. Raises Error if two have one name."""
     tasks: dict[str, Task] = {}
+    prefixes = tuple(name + "." for name in within) or ("",)
     for one in _declared:
+        if not f"{one._function.__module__}.".startswith(prefixes):  # Another function serves it.
+            continue
         if sys.modules.get(one._function.__module__) is not one._home:  # That import has failed.
             continue
         other = tasks.setdefault(one.name, one)

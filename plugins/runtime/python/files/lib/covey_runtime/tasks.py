@@ -40,16 +40,17 @@ class Dispatcher:
 
 
 def load(modules: list[str], code: str, import_module: Callable[[str], object]) -> Dispatcher:
-    """Import the modules that the handler lists, and those in the default places."""
+    """Serve the tasks of the modules and packages that the handler lists, or else all that the default places import."""
     for name in modules:
         import_module(name)
     in_apps = django_support.import_tasks(code)
     # A Django project's own tasks.py often belongs to a build tool, such as Invoke.
-    if not (in_apps and _tasks.served()) and importlib.util.find_spec("tasks"):
+    is_complete = modules or (in_apps and _tasks.served())
+    if not is_complete and importlib.util.find_spec("tasks"):
         import_module("tasks")
-    tasks = _tasks.served()
+    tasks = _tasks.served(modules)
     if not tasks:
-        places = [*modules, "tasks.py", *(["the tasks.py of any installed Django app"] if in_apps else [])]
+        places = modules or ["tasks.py", *(["the tasks.py of any installed Django app"] if in_apps else [])]
         remedy = "decorate a function with @covey.task, or name its module, as in `handler: tasks:shop.jobs`"
         raise Error("NoTasks", f"there is no task in {' or '.join(places)}; {remedy}")
     return Dispatcher(tasks)
