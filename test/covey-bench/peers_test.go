@@ -14,9 +14,9 @@ func TestPeersRowsAreSelectedByName(t *testing.T) {
 	}{
 		{"", "", 0, 0},
 		{"spike", "", 0, 0},
-		{"peers", "", 10, 19},
-		{"peers", "plain", 6, 13},
-		{"", "groups", 4, 10},
+		{"peers", "", 11, 21},
+		{"peers", "plain", 7, 15},
+		{"", "groups", 5, 12},
 		{"peers", "(plain|10kb) go (many|drain)", 2, 4},
 	} {
 		steps := (&bench{options: options{parts: c.parts, only: regexp.MustCompile(c.only)}}).peerSteps()
