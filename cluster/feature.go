@@ -32,6 +32,9 @@ func (c *Cluster) requireFeatures(ctx context.Context, names []string) (refused 
 	if feature.Missing(names, c.View().Features()) == nil {
 		return nil, nil
 	}
+	if err := c.awaitOwnRecord(ctx, names); err != nil {
+		return nil, err
+	}
 	// A burst of first writes would overload the control group with the same proposal, so the callers take turns.
 	select {
 	case c.firstUse <- struct{}{}:
@@ -54,6 +57,25 @@ func (c *Cluster) requireFeatures(ctx context.Context, names []string) (refused 
 		return result, nil
 	}
 	return nil, nil
+}
+
+// awaitOwnRecord waits until this node's member record lists those of the features that its build knows.
+// An upgraded node serves before syncMember has updated the record, and would be told to upgrade itself.
+func (c *Cluster) awaitOwnRecord(ctx context.Context, names []string) error {
+	unknown := len(feature.Missing(names, feature.Known()))
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timings.Propose)
+	defer cancel()
+	for {
+		changed := c.Changed()
+		if m := c.View().Member(c.id.ID); m == nil || len(feature.Missing(names, m.Features)) <= unknown {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return fmt.Errorf("%w: report this node's new build: %w", ErrNoLeader, context.Cause(ctx))
+		}
+	}
 }
 
 // saveFeatures keeps featuresFile up to date until ctx is done.

@@ -73,3 +73,18 @@ func TestBurstOfFirstUsesIsOneProposal(t *testing.T) {
 		}
 	})
 }
+
+// A node serves as soon as it has started, which can be before its record shows its new build.
+func TestUpgradedNodeUsesItsFeaturesAtOnce(t *testing.T) {
+	t.Parallel()
+	testenv.Simulate(t, func(t *testing.T) {
+		fleet := clustertest.Start(t, 1)
+		fleet.AwaitSettled()
+		c := fleet.Leader().Cluster()
+		for _, name := range feature.Missing(feature.Known(), c.View().Features())[:5] {
+			older := c.View().Member(c.ID()).WithFeatures(feature.Missing(feature.Known(), []string{name}))
+			check(t, c.Submit(t.Context(), &clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: older}}}))
+			check(t, c.RequireFeatures(t.Context(), []string{name}))
+		}
+	})
+}
