@@ -26,3 +26,11 @@ func PriorityName(p eventspb.Priority) string {
 	}
 	return ""
 }
+
+// AwaitedGroup returns the group for which a message is held back, or "".
+func AwaitedGroup(s *eventspb.Stored) string {
+	if s.GetAfter().GetCounts() != nil {
+		return ""
+	}
+	return s.GetAfter().GetGroup()
+}

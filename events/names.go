@@ -27,6 +27,8 @@ const (
 	KindTimer Kind = "timer"
 	// KindChain holds the calls from executions to other functions, and their results.
 	KindChain Kind = "chain"
+	// KindSchedule holds the schedules that are due. The keyspace of the same name holds all that an app's programs have made.
+	KindSchedule Kind = "schedule"
 )
 
 // The kinds of streams. Bucket and table streams record changes to the items in the

@@ -121,7 +121,10 @@ func (b *batch) add(ctx context.Context, call *dispatch.Submission) error {
 	if err := b.storePayload(ctx, call, m); err != nil {
 		return fmt.Errorf("store event payload: %w", err)
 	}
-	a := &eventspb.Append{Queue: b.queue, Message: events.Encode(m), Dedup: call.Dedup, DelayMs: call.Delay.Milliseconds(), Transient: m.GetBlobBytes() > 0}
+	a := &eventspb.Append{
+		Queue: b.queue, Message: events.Encode(m), Dedup: call.Dedup, Unique: call.Unique, After: call.After,
+		DelayMs: call.Delay.Milliseconds(), Transient: m.GetBlobBytes() > 0,
+	}
 	if call.Replace {
 		a.Replace = &eventspb.Replace{Result: b.ruleOf(call.App, b.queue).Cancelled(b.queue, call.Qualifier, call.RequestID, b.now)}
 	}
@@ -141,6 +144,9 @@ func (b *batch) checkOptions(call *dispatch.Submission) error {
 			"a call of version %s can be delayed by at most seven days, because later deploys may delete that version; name an alias instead", call.Qualifier))
 	case b.durable && (call.From != nil || call.To != nil):
 		return errdefs.New(errdefs.ErrInvalid, "a durable function cannot take its input from a bucket, or store its response in a bucket")
+	case b.durable && call.Unique+call.After != "":
+		return errdefs.New(errdefs.ErrInvalid, "a durable function takes neither unique nor after, because its calls leave the queue when they start; "+
+			"give the execution a name to keep it unique, and let it wait for its own calls")
 	case b.durable && call.OrderKey != "" && call.OrderKey != call.Key: // the key of a function's submit also routes, and then does only that
 		return errdefs.New(errdefs.ErrInvalid, "a durable function takes no ordering key, because its executions run side by side")
 	}

@@ -49,6 +49,8 @@ type Config struct {
 	// up front.
 	Rules func(queue string) *dispatch.Rule
 	Clock clock.Clock
+	// Dates is needed only for schedules.
+	Dates clock.Dates
 	// Storage estimates the bytes that an app stores, and returns its quota. It must not block.
 	Storage func(app string) (used, quota uint64)
 	// Objects holds large payloads and results. With Fits and MaxBody, it is needed only for those.

@@ -100,7 +100,8 @@ func targetOf(s *Status) target { return target{s.stored.GetQueue(), s.Qualifier
 
 // cancelSelected cancels the live calls that match, a page at a time, in an order that starts none of them.
 // The end of a call lets the next one with its key begin, so those with a key go newest first. It also
-// frees a place, so the running ones go last. A selection that fits one page takes one transaction.
+// frees a place, so the running ones go last. The end of a group lets the calls begin that follow it, so
+// one call stays until all have been seen. A selection that fits one page takes one transaction.
 func (c *Calls) cancelSelected(ctx context.Context, app string, queues []callQueue, sel *Selector, matches func(*Status) bool) (n int, err error) {
 	cancel := func(targets []target) error {
 		for page := range slices.Chunk(targets, MaxList) {
@@ -112,7 +113,7 @@ func (c *Calls) cancelSelected(ctx context.Context, app string, queues []callQue
 		}
 		return nil
 	}
-	var independent, ordered, running []target
+	var held, independent, ordered, running []target
 	err = c.eachPage(ctx, app, queues, sel, false, func(calls []*Status) error {
 		for _, s := range calls {
 			switch {
@@ -121,20 +122,22 @@ func (c *Calls) cancelSelected(ctx context.Context, app string, queues []callQue
 				running = append(running, targetOf(s))
 			case s.OrderKey != "":
 				ordered = append(ordered, targetOf(s))
+			case s.After != "":
+				held = append(held, targetOf(s))
 			default:
 				independent = append(independent, targetOf(s))
 			}
 		}
-		if len(independent) < MaxList {
+		if len(independent) <= MaxList {
 			return nil
 		}
-		page := independent
-		independent = nil
+		page := independent[:MaxList]
+		independent = independent[MaxList:]
 		return cancel(page)
 	})
 	if err == nil {
 		slices.Reverse(ordered)
-		err = cancel(slices.Concat(independent, ordered, running))
+		err = cancel(slices.Concat(held, independent, ordered, running))
 	}
 	if err != nil {
 		return n, fmt.Errorf("cancel calls, after %d of them: %w", n, err)

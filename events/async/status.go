@@ -38,6 +38,8 @@ type Status struct {
 	dispatch.Result
 	// Next is the time of a delayed call's next attempt.
 	Next time.Time
+	// After is the group for which the call is held back, if any. Next is unknown then.
+	After string
 	// Cancelling means that the call has been cancelled, and ends once its handler has stopped.
 	Cancelling bool
 	// Progress is what the handler has reported last. Only [Calls.Status] and [Calls.Wait] set it.
@@ -58,6 +60,8 @@ func (s *Status) Stage() string {
 	switch {
 	case s.Status != StatusWaiting:
 		return s.Status
+	case s.After != "":
+		return StageDelayed
 	case s.Next.IsZero():
 		return StageReady
 	case s.Reason == "":
@@ -191,7 +195,9 @@ func statusIn(rule *dispatch.Rule, m *eventspb.Stored) *Status {
 		s.Final = true // it may be what crashes its nodes
 		s.Attempts++
 	case eventspb.State_STATE_DELAYED:
-		s.Next = time.UnixMilli(m.GetNotBeforeUnixMs()).UTC()
+		if s.After = events.AwaitedGroup(m); s.After == "" {
+			s.Next = time.UnixMilli(m.GetNotBeforeUnixMs()).UTC()
+		}
 	}
 	return s
 }

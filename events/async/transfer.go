@@ -90,10 +90,10 @@ func (b *batch) transfer(ctx context.Context, call *dispatch.Submission) (*event
 			return nil, fmt.Errorf("store the payload of a dead letter: %w", err)
 		}
 		reason := printable.Text("its row in the outbox is no valid call: "+call.Refused.Error(), maxReason)
-		return &eventspb.Append{Queue: b.queue, Message: events.Encode(m), DeadReason: reason}, nil
+		return &eventspb.Append{Queue: b.queue, Message: events.Encode(m), DeadReason: reason, Unique: call.Unique, After: call.After}, nil
 	}
 	a := b.appends[len(b.appends)-1]
-	if a.GetDedup() != "" {
+	if a.GetDedup()+a.GetUnique() != "" {
 		a.Alias = &eventspb.Put{Keyspace: aliasKeyspace(call.App), TtlMs: (call.Delay + dispatch.MaxRetention).Milliseconds()}
 	}
 	return a, nil
@@ -141,7 +141,7 @@ func (c *Calls) findTransferred(ctx context.Context, app, id string) (*Status, e
 		return nil, errdefs.New(events.ErrNotFound, fmt.Sprintf("app %s has no call %s: the transaction that has submitted it is still open or was rolled back, "+
 			"or the call's status has expired; wait for a call only after the commit", app, id))
 	}
-	s := &Status{ID: id, Result: dispatch.Result{Function: row.Function, Status: StatusWaiting, Reason: row.Reason}}
+	s := &Status{ID: id, Result: dispatch.Result{Function: row.Function, Status: StatusWaiting, Reason: row.Reason}, After: row.After}
 	s.Describe(row.Message(c.cfg.Clock.Now()))
 	return s, nil
 }

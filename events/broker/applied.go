@@ -10,8 +10,8 @@ func (l *leaseManager) onApplied(txns []*eventspb.Txn, results []*eventspb.TxnRe
 			l.refused(txn, r)
 			continue
 		}
-		l.applied(txn)
 		out := results[i].GetOutcome()
+		l.applied(txn, out)
 		for _, a := range out.GetArrivals() {
 			l.arrived(a)
 		}
@@ -49,8 +49,8 @@ func (l *leaseManager) refused(txn *eventspb.Txn, r *eventspb.Refusal) {
 }
 
 // applied handles the operations that affect which messages are deliverable.
-func (l *leaseManager) applied(txn *eventspb.Txn) {
-	delayed := false
+func (l *leaseManager) applied(txn *eventspb.Txn, out *eventspb.Outcome) {
+	delayed := len(out.GetUnblocked()) > 0 // a message that has waited for a group may have a delay left
 	for _, s := range txn.GetSettles() {
 		l.settled(s)
 		delayed = delayed || s.GetDelayMs() > 0

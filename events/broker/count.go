@@ -86,7 +86,8 @@ func (l *leader) countGroup(ctx context.Context, req *eventspb.CountGroupRequest
 	}
 }
 
-// countsOf returns a group's ID and its counts. If it is the group of a handler that waits, they leave out all such handlers.
+// countsOf returns a group's ID and its counts. If it is the group of a handler that waits, they leave out all such
+// handlers, and the messages that are held back until those have ended.
 func (l *leader) countsOf(ctx context.Context, req *eventspb.CountGroupRequest, waiterGroup uint64) (uint64, *eventspb.GroupInfo, error) {
 	var id uint64
 	var info *eventspb.GroupInfo
@@ -95,6 +96,7 @@ func (l *leader) countsOf(ctx context.Context, req *eventspb.CountGroupRequest, 
 		id, info, readErr = l.store.Group(req.GetApp(), req.GetGroup(), l.leases.countedIn)
 		if id == waiterGroup {
 			info.Running -= min(info.GetRunning(), uint64(l.leases.waiters[id]))
+			info.Waiting -= info.GetHeld()
 		}
 	})
 	if err != nil {

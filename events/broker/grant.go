@@ -443,8 +443,7 @@ func (l *leaseManager) grant(q *queueState, s *eventspb.Stored, version uint64, 
 	return &eventspb.Delivery{
 		Lease: lease, Message: s.GetMessage(), LastReason: s.GetReason(), FailedOn: s.GetFailedOn(), Lost: s.GetLost(), Position: s.GetPosition(),
 		Crashes: s.GetCrashes(), LeaseMs: length.Milliseconds(), AgeMs: max(now.UnixMilli()-s.GetAcceptedMs(), 0), WaitedMs: waitedMs(s, now),
-		Postponements: s.GetPostponements(),
-		Unhurried:     l.unhurried(q, now),
+		Postponements: s.GetPostponements(), After: s.GetAfter(), Unhurried: l.unhurried(q, now),
 	}
 }
 

@@ -393,7 +393,9 @@ func (l *leaseManager) setState(s *eventspb.Stored) {
 	s.State = eventspb.State_STATE_READY
 	if left := s.GetDueMs() - l.now().UnixMilli(); left > 0 {
 		s.State = eventspb.State_STATE_DELAYED
-		s.NotBeforeUnixMs = l.wall.Now().UnixMilli() + left
+		if events.AwaitedGroup(s) == "" {
+			s.NotBeforeUnixMs = l.wall.Now().UnixMilli() + left
+		}
 	}
 	if c := l.find(&eventspb.Lease{Queue: s.GetQueue(), Seq: s.GetSeq()}); c != nil && !c.unheld {
 		s.Node = c.node

@@ -23,6 +23,7 @@ const (
 	attrOnce      = "covey-once"
 	attrInputName = frame.AttributeInputName
 	attrWatched   = "covey-watched"
+	attrScheduled = "covey-scheduled"
 	// attrRoute names the route that has stored the call. A caller cannot forge it, because the name
 	// of a header has no colon.
 	attrRoute = "covey-route:"
@@ -40,6 +41,12 @@ type Submission struct {
 	Dedup string
 	// Replace makes the call take the place of the earlier one with its Dedup, which must be set.
 	Replace bool
+	// Unique, if set, makes the call a duplicate while another with this key waits or runs.
+	Unique string
+	// After, if set, holds the call back until that group has no unfinished call.
+	After string
+	// Scheduled is the value of [asserted.Scheduled], or "".
+	Scheduled string
 	// OrderKey makes the calls that share it run one at a time, in order. It also routes, unless Key is set.
 	OrderKey string
 	// Once is for a call that must not run later, such as a migration. It gets one attempt, which
@@ -61,8 +68,8 @@ type Submission struct {
 	Refused error
 	// Started is set once the call has been accepted, if it has started a durable execution instead of being queued.
 	Started *plugins.Result
-	// Duplicate is set if the call has not been stored, because it repeats a request or an earlier call had
-	// its Dedup key. RequestID is then that of the call which stands for it.
+	// Duplicate is set if the call has not been stored, because it repeats a request or an earlier call has
+	// its Dedup or Unique key. RequestID is then that of the call which stands for it.
 	Duplicate bool
 }
 
@@ -89,7 +96,7 @@ func (c *Submission) Message(now time.Time) *eventspb.Message {
 	}
 	for name, value := range map[string]string{
 		attrInputName: c.InputName, attrQualifier: c.Qualifier, attrKey: c.Key, attrExecution: c.Execution, attrRoute: c.Attributes.Get(asserted.Trigger),
-		events.AttrTrace: c.Trace, events.AttrCaller: c.Caller, events.AttrDepth: depthText(c.Depth),
+		events.AttrTrace: c.Trace, events.AttrCaller: c.Caller, events.AttrDepth: depthText(c.Depth), attrScheduled: c.Scheduled,
 	} {
 		if value != "" {
 			m.Attributes[name] = value
@@ -166,6 +173,13 @@ func (b *batch) callOf(d *eventspb.Delivery) *plugins.Call {
 		trigger = cmp.Or(attrs[attrRoute], trigger)
 		if name := attrs[attrInputName]; name != "" {
 			call.Assert(frame.AttributeInputName, name)
+		}
+		if at := attrs[attrScheduled]; at != "" {
+			call.Assert(asserted.Scheduled, at)
+		}
+		if after := d.GetAfter(); after != nil {
+			n := after.GetCounts()
+			call.Assert(frame.AttributeAfter, frame.After{Group: after.GetGroup(), Succeeded: n.GetSucceeded(), Failed: n.GetFailed(), Cancelled: n.GetCancelled()}.String())
 		}
 	}
 	if trigger != "" {

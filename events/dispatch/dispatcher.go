@@ -199,6 +199,13 @@ func (d *Dispatcher) prepare(w *events.Work, h *holding) func(context.Context) {
 	if kind == events.KindSend {
 		return func(ctx context.Context) { d.sendAll(ctx, app, w, h) }
 	}
+	if kind == events.KindSchedule {
+		return func(ctx context.Context) {
+			for _, t := range w.Tasks {
+				d.cfg.RunSchedule(ctx, t)
+			}
+		}
+	}
 	if kind.Durable() {
 		h.expect(w, durableCall(w.Tasks[0]))
 		return func(ctx context.Context) { d.workDurable(ctx, w, h) }

@@ -306,7 +306,7 @@ func (x Hold_Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Hold_Reason.Descriptor instead.
 func (Hold_Reason) EnumDescriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{38, 0}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{40, 0}
 }
 
 // Why the window's limit has last changed.
@@ -368,7 +368,7 @@ func (x Hold_Cause) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Hold_Cause.Descriptor instead.
 func (Hold_Cause) EnumDescriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{38, 1}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{40, 1}
 }
 
 // Message is one event.
@@ -800,7 +800,11 @@ type Append struct {
 	// for a message that has been counted as failed. Queues only.
 	Uncounted bool `protobuf:"varint,22,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
 	// If the message is a duplicate of one with another ID, this item is written. Its key is the message's ID, and its value the other's.
-	Alias         *Put `protobuf:"bytes,23,opt,name=alias,proto3" json:"alias,omitempty"`
+	Alias *Put `protobuf:"bytes,23,opt,name=alias,proto3" json:"alias,omitempty"`
+	// If a live message without a Mark has this key, the append adds nothing and returns that message's receipt. Queues only.
+	Unique string `protobuf:"bytes,24,opt,name=unique,proto3" json:"unique,omitempty"`
+	// Holds the message back until this group of the queue's app has no unfinished message. Queues only.
+	After         string `protobuf:"bytes,25,opt,name=after,proto3" json:"after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -926,6 +930,219 @@ func (x *Append) GetAlias() *Put {
 	return nil
 }
 
+func (x *Append) GetUnique() string {
+	if x != nil {
+		return x.Unique
+	}
+	return ""
+}
+
+func (x *Append) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
+}
+
+// After describes the group that a message follows; see Append.after.
+type After struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// The group's counts when it had no unfinished message left. They are unset while the message is held back.
+	Counts        *GroupInfo `protobuf:"bytes,2,opt,name=counts,proto3" json:"counts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *After) Reset() {
+	*x = After{}
+	mi := &file_events_eventspb_model_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *After) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*After) ProtoMessage() {}
+
+func (x *After) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_model_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use After.ProtoReflect.Descriptor instead.
+func (*After) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *After) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *After) GetCounts() *GroupInfo {
+	if x != nil {
+		return x.Counts
+	}
+	return nil
+}
+
+// Schedule is the value of an item that submits a call at the times of a cron expression. The item's key is FUNCTION/KEY.
+type Schedule struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Cron  string                 `protobuf:"bytes,1,opt,name=cron,proto3" json:"cron,omitempty"`
+	Zone  string                 `protobuf:"bytes,2,opt,name=zone,proto3" json:"zone,omitempty"`
+	// The date of the item's timer.
+	NextUnixMs int64 `protobuf:"varint,3,opt,name=next_unix_ms,json=nextUnixMs,proto3" json:"next_unix_ms,omitempty"`
+	// The date of the last run, and why that run has submitted no call.
+	LastUnixMs int64  `protobuf:"varint,4,opt,name=last_unix_ms,json=lastUnixMs,proto3" json:"last_unix_ms,omitempty"`
+	Problem    string `protobuf:"bytes,5,opt,name=problem,proto3" json:"problem,omitempty"`
+	// The remaining fields describe each call.
+	Qualifier   string            `protobuf:"bytes,6,opt,name=qualifier,proto3" json:"qualifier,omitempty"`
+	ContentType string            `protobuf:"bytes,7,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
+	Body        []byte            `protobuf:"bytes,8,opt,name=body,proto3" json:"body,omitempty"`
+	Attributes  map[string]string `protobuf:"bytes,9,rep,name=attributes,proto3" json:"attributes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Group       string            `protobuf:"bytes,10,opt,name=group,proto3" json:"group,omitempty"`
+	// Empty means that of the task.
+	Priority      string `protobuf:"bytes,11,opt,name=priority,proto3" json:"priority,omitempty"`
+	OrderKey      string `protobuf:"bytes,12,opt,name=order_key,json=orderKey,proto3" json:"order_key,omitempty"`
+	Unique        string `protobuf:"bytes,13,opt,name=unique,proto3" json:"unique,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Schedule) Reset() {
+	*x = Schedule{}
+	mi := &file_events_eventspb_model_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Schedule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Schedule) ProtoMessage() {}
+
+func (x *Schedule) ProtoReflect() protoreflect.Message {
+	mi := &file_events_eventspb_model_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Schedule.ProtoReflect.Descriptor instead.
+func (*Schedule) Descriptor() ([]byte, []int) {
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Schedule) GetCron() string {
+	if x != nil {
+		return x.Cron
+	}
+	return ""
+}
+
+func (x *Schedule) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *Schedule) GetNextUnixMs() int64 {
+	if x != nil {
+		return x.NextUnixMs
+	}
+	return 0
+}
+
+func (x *Schedule) GetLastUnixMs() int64 {
+	if x != nil {
+		return x.LastUnixMs
+	}
+	return 0
+}
+
+func (x *Schedule) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *Schedule) GetQualifier() string {
+	if x != nil {
+		return x.Qualifier
+	}
+	return ""
+}
+
+func (x *Schedule) GetContentType() string {
+	if x != nil {
+		return x.ContentType
+	}
+	return ""
+}
+
+func (x *Schedule) GetBody() []byte {
+	if x != nil {
+		return x.Body
+	}
+	return nil
+}
+
+func (x *Schedule) GetAttributes() map[string]string {
+	if x != nil {
+		return x.Attributes
+	}
+	return nil
+}
+
+func (x *Schedule) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *Schedule) GetPriority() string {
+	if x != nil {
+		return x.Priority
+	}
+	return ""
+}
+
+func (x *Schedule) GetOrderKey() string {
+	if x != nil {
+		return x.OrderKey
+	}
+	return ""
+}
+
+func (x *Schedule) GetUnique() string {
+	if x != nil {
+		return x.Unique
+	}
+	return ""
+}
+
 // Replace says how an append removes the messages that it replaces.
 type Replace struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -943,7 +1160,7 @@ type Replace struct {
 
 func (x *Replace) Reset() {
 	*x = Replace{}
-	mi := &file_events_eventspb_model_proto_msgTypes[5]
+	mi := &file_events_eventspb_model_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -955,7 +1172,7 @@ func (x *Replace) String() string {
 func (*Replace) ProtoMessage() {}
 
 func (x *Replace) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[5]
+	mi := &file_events_eventspb_model_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -968,7 +1185,7 @@ func (x *Replace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replace.ProtoReflect.Descriptor instead.
 func (*Replace) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{5}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Replace) GetResult() *Put {
@@ -1014,7 +1231,7 @@ type Mark struct {
 
 func (x *Mark) Reset() {
 	*x = Mark{}
-	mi := &file_events_eventspb_model_proto_msgTypes[6]
+	mi := &file_events_eventspb_model_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1026,7 +1243,7 @@ func (x *Mark) String() string {
 func (*Mark) ProtoMessage() {}
 
 func (x *Mark) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[6]
+	mi := &file_events_eventspb_model_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1039,7 +1256,7 @@ func (x *Mark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mark.ProtoReflect.Descriptor instead.
 func (*Mark) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{6}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Mark) GetCancelled() bool {
@@ -1077,7 +1294,7 @@ type Receipt struct {
 
 func (x *Receipt) Reset() {
 	*x = Receipt{}
-	mi := &file_events_eventspb_model_proto_msgTypes[7]
+	mi := &file_events_eventspb_model_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1089,7 +1306,7 @@ func (x *Receipt) String() string {
 func (*Receipt) ProtoMessage() {}
 
 func (x *Receipt) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[7]
+	mi := &file_events_eventspb_model_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1102,7 +1319,7 @@ func (x *Receipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Receipt.ProtoReflect.Descriptor instead.
 func (*Receipt) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{7}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Receipt) GetSeq() uint64 {
@@ -1147,7 +1364,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_events_eventspb_model_proto_msgTypes[8]
+	mi := &file_events_eventspb_model_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1159,7 +1376,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[8]
+	mi := &file_events_eventspb_model_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1172,7 +1389,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{8}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Lease) GetQueue() string {
@@ -1257,7 +1474,7 @@ type Settle struct {
 
 func (x *Settle) Reset() {
 	*x = Settle{}
-	mi := &file_events_eventspb_model_proto_msgTypes[9]
+	mi := &file_events_eventspb_model_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1269,7 +1486,7 @@ func (x *Settle) String() string {
 func (*Settle) ProtoMessage() {}
 
 func (x *Settle) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[9]
+	mi := &file_events_eventspb_model_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1282,7 +1499,7 @@ func (x *Settle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settle.ProtoReflect.Descriptor instead.
 func (*Settle) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{9}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Settle) GetLease() *Lease {
@@ -1400,6 +1617,7 @@ type Delivery struct {
 	Unhurried bool `protobuf:"varint,10,opt,name=unhurried,proto3" json:"unhurried,omitempty"`
 	// How often the handler has run and asked for a delay that used no attempt.
 	Postponements uint32 `protobuf:"varint,40,opt,name=postponements,proto3" json:"postponements,omitempty"`
+	After         *After `protobuf:"bytes,41,opt,name=after,proto3" json:"after,omitempty"`
 	// The position in the stream that a subscription copied the message from, or 0.
 	Position      uint64 `protobuf:"varint,120,opt,name=position,proto3" json:"position,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1408,7 +1626,7 @@ type Delivery struct {
 
 func (x *Delivery) Reset() {
 	*x = Delivery{}
-	mi := &file_events_eventspb_model_proto_msgTypes[10]
+	mi := &file_events_eventspb_model_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1420,7 +1638,7 @@ func (x *Delivery) String() string {
 func (*Delivery) ProtoMessage() {}
 
 func (x *Delivery) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[10]
+	mi := &file_events_eventspb_model_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1433,7 +1651,7 @@ func (x *Delivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delivery.ProtoReflect.Descriptor instead.
 func (*Delivery) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{10}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Delivery) GetLease() *Lease {
@@ -1513,6 +1731,13 @@ func (x *Delivery) GetPostponements() uint32 {
 	return 0
 }
 
+func (x *Delivery) GetAfter() *After {
+	if x != nil {
+		return x.After
+	}
+	return nil
+}
+
 func (x *Delivery) GetPosition() uint64 {
 	if x != nil {
 		return x.Position
@@ -1537,7 +1762,7 @@ type Batch struct {
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_events_eventspb_model_proto_msgTypes[11]
+	mi := &file_events_eventspb_model_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1549,7 +1774,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[11]
+	mi := &file_events_eventspb_model_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1562,7 +1787,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{11}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Batch) GetQueue() string {
@@ -1611,7 +1836,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_events_eventspb_model_proto_msgTypes[12]
+	mi := &file_events_eventspb_model_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1623,7 +1848,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[12]
+	mi := &file_events_eventspb_model_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1636,7 +1861,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{12}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Record) GetPosition() uint64 {
@@ -1677,7 +1902,7 @@ type Item struct {
 
 func (x *Item) Reset() {
 	*x = Item{}
-	mi := &file_events_eventspb_model_proto_msgTypes[13]
+	mi := &file_events_eventspb_model_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1689,7 +1914,7 @@ func (x *Item) String() string {
 func (*Item) ProtoMessage() {}
 
 func (x *Item) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[13]
+	mi := &file_events_eventspb_model_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1702,7 +1927,7 @@ func (x *Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Item.ProtoReflect.Descriptor instead.
 func (*Item) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{13}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Item) GetKey() string {
@@ -1785,7 +2010,7 @@ type Removed struct {
 
 func (x *Removed) Reset() {
 	*x = Removed{}
-	mi := &file_events_eventspb_model_proto_msgTypes[14]
+	mi := &file_events_eventspb_model_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1797,7 +2022,7 @@ func (x *Removed) String() string {
 func (*Removed) ProtoMessage() {}
 
 func (x *Removed) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[14]
+	mi := &file_events_eventspb_model_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1810,7 +2035,7 @@ func (x *Removed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Removed.ProtoReflect.Descriptor instead.
 func (*Removed) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{14}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Removed) GetTimeUnixMs() int64 {
@@ -1875,7 +2100,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_events_eventspb_model_proto_msgTypes[15]
+	mi := &file_events_eventspb_model_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1887,7 +2112,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[15]
+	mi := &file_events_eventspb_model_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1900,7 +2125,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{15}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Condition) GetKeyspace() string {
@@ -2045,7 +2270,7 @@ type Put struct {
 
 func (x *Put) Reset() {
 	*x = Put{}
-	mi := &file_events_eventspb_model_proto_msgTypes[16]
+	mi := &file_events_eventspb_model_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2057,7 +2282,7 @@ func (x *Put) String() string {
 func (*Put) ProtoMessage() {}
 
 func (x *Put) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[16]
+	mi := &file_events_eventspb_model_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2070,7 +2295,7 @@ func (x *Put) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Put.ProtoReflect.Descriptor instead.
 func (*Put) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{16}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Put) GetKeyspace() string {
@@ -2183,7 +2408,7 @@ type Timer struct {
 
 func (x *Timer) Reset() {
 	*x = Timer{}
-	mi := &file_events_eventspb_model_proto_msgTypes[17]
+	mi := &file_events_eventspb_model_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2195,7 +2420,7 @@ func (x *Timer) String() string {
 func (*Timer) ProtoMessage() {}
 
 func (x *Timer) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[17]
+	mi := &file_events_eventspb_model_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2208,7 +2433,7 @@ func (x *Timer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timer.ProtoReflect.Descriptor instead.
 func (*Timer) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{17}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Timer) GetUnixMs() int64 {
@@ -2237,7 +2462,7 @@ type Delete struct {
 
 func (x *Delete) Reset() {
 	*x = Delete{}
-	mi := &file_events_eventspb_model_proto_msgTypes[18]
+	mi := &file_events_eventspb_model_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2249,7 +2474,7 @@ func (x *Delete) String() string {
 func (*Delete) ProtoMessage() {}
 
 func (x *Delete) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[18]
+	mi := &file_events_eventspb_model_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2262,7 +2487,7 @@ func (x *Delete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delete.ProtoReflect.Descriptor instead.
 func (*Delete) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{18}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Delete) GetKeyspace() string {
@@ -2301,7 +2526,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_events_eventspb_model_proto_msgTypes[19]
+	mi := &file_events_eventspb_model_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2313,7 +2538,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[19]
+	mi := &file_events_eventspb_model_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2326,7 +2551,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{19}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Change) GetKeyspace() string {
@@ -2384,7 +2609,7 @@ type Subscribe struct {
 
 func (x *Subscribe) Reset() {
 	*x = Subscribe{}
-	mi := &file_events_eventspb_model_proto_msgTypes[20]
+	mi := &file_events_eventspb_model_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2396,7 +2621,7 @@ func (x *Subscribe) String() string {
 func (*Subscribe) ProtoMessage() {}
 
 func (x *Subscribe) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[20]
+	mi := &file_events_eventspb_model_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2409,7 +2634,7 @@ func (x *Subscribe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subscribe.ProtoReflect.Descriptor instead.
 func (*Subscribe) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{20}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Subscribe) GetStream() string {
@@ -2503,7 +2728,7 @@ type Unsubscribe struct {
 
 func (x *Unsubscribe) Reset() {
 	*x = Unsubscribe{}
-	mi := &file_events_eventspb_model_proto_msgTypes[21]
+	mi := &file_events_eventspb_model_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2515,7 +2740,7 @@ func (x *Unsubscribe) String() string {
 func (*Unsubscribe) ProtoMessage() {}
 
 func (x *Unsubscribe) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[21]
+	mi := &file_events_eventspb_model_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2528,7 +2753,7 @@ func (x *Unsubscribe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unsubscribe.ProtoReflect.Descriptor instead.
 func (*Unsubscribe) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{21}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Unsubscribe) GetStream() string {
@@ -2566,7 +2791,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_events_eventspb_model_proto_msgTypes[22]
+	mi := &file_events_eventspb_model_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2578,7 +2803,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[22]
+	mi := &file_events_eventspb_model_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2591,7 +2816,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{22}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Purge) GetQueue() string {
@@ -2654,7 +2879,7 @@ type Redrive struct {
 
 func (x *Redrive) Reset() {
 	*x = Redrive{}
-	mi := &file_events_eventspb_model_proto_msgTypes[23]
+	mi := &file_events_eventspb_model_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2666,7 +2891,7 @@ func (x *Redrive) String() string {
 func (*Redrive) ProtoMessage() {}
 
 func (x *Redrive) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[23]
+	mi := &file_events_eventspb_model_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2679,7 +2904,7 @@ func (x *Redrive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redrive.ProtoReflect.Descriptor instead.
 func (*Redrive) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{23}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Redrive) GetQueue() string {
@@ -2724,7 +2949,7 @@ type Span struct {
 
 func (x *Span) Reset() {
 	*x = Span{}
-	mi := &file_events_eventspb_model_proto_msgTypes[24]
+	mi := &file_events_eventspb_model_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2736,7 +2961,7 @@ func (x *Span) String() string {
 func (*Span) ProtoMessage() {}
 
 func (x *Span) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[24]
+	mi := &file_events_eventspb_model_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2749,7 +2974,7 @@ func (x *Span) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Span.ProtoReflect.Descriptor instead.
 func (*Span) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{24}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Span) GetAfter() uint64 {
@@ -2790,7 +3015,7 @@ type Feed struct {
 
 func (x *Feed) Reset() {
 	*x = Feed{}
-	mi := &file_events_eventspb_model_proto_msgTypes[25]
+	mi := &file_events_eventspb_model_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2802,7 +3027,7 @@ func (x *Feed) String() string {
 func (*Feed) ProtoMessage() {}
 
 func (x *Feed) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[25]
+	mi := &file_events_eventspb_model_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2815,7 +3040,7 @@ func (x *Feed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Feed.ProtoReflect.Descriptor instead.
 func (*Feed) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{25}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Feed) GetStream() string {
@@ -2865,7 +3090,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_events_eventspb_model_proto_msgTypes[26]
+	mi := &file_events_eventspb_model_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2877,7 +3102,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[26]
+	mi := &file_events_eventspb_model_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2890,7 +3115,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{26}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Trim) GetStream() string {
@@ -2919,7 +3144,7 @@ type Drop struct {
 
 func (x *Drop) Reset() {
 	*x = Drop{}
-	mi := &file_events_eventspb_model_proto_msgTypes[27]
+	mi := &file_events_eventspb_model_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2931,7 +3156,7 @@ func (x *Drop) String() string {
 func (*Drop) ProtoMessage() {}
 
 func (x *Drop) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[27]
+	mi := &file_events_eventspb_model_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2944,7 +3169,7 @@ func (x *Drop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drop.ProtoReflect.Descriptor instead.
 func (*Drop) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{27}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Drop) GetQueue() string {
@@ -2979,7 +3204,7 @@ type Forget struct {
 
 func (x *Forget) Reset() {
 	*x = Forget{}
-	mi := &file_events_eventspb_model_proto_msgTypes[28]
+	mi := &file_events_eventspb_model_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2991,7 +3216,7 @@ func (x *Forget) String() string {
 func (*Forget) ProtoMessage() {}
 
 func (x *Forget) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[28]
+	mi := &file_events_eventspb_model_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3004,7 +3229,7 @@ func (x *Forget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Forget.ProtoReflect.Descriptor instead.
 func (*Forget) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{28}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Forget) GetStream() string {
@@ -3041,7 +3266,7 @@ type Referrer struct {
 
 func (x *Referrer) Reset() {
 	*x = Referrer{}
-	mi := &file_events_eventspb_model_proto_msgTypes[29]
+	mi := &file_events_eventspb_model_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3053,7 +3278,7 @@ func (x *Referrer) String() string {
 func (*Referrer) ProtoMessage() {}
 
 func (x *Referrer) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[29]
+	mi := &file_events_eventspb_model_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3066,7 +3291,7 @@ func (x *Referrer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Referrer.ProtoReflect.Descriptor instead.
 func (*Referrer) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{29}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Referrer) GetBlob() string {
@@ -3160,7 +3385,7 @@ type Txn struct {
 
 func (x *Txn) Reset() {
 	*x = Txn{}
-	mi := &file_events_eventspb_model_proto_msgTypes[30]
+	mi := &file_events_eventspb_model_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3172,7 +3397,7 @@ func (x *Txn) String() string {
 func (*Txn) ProtoMessage() {}
 
 func (x *Txn) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[30]
+	mi := &file_events_eventspb_model_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3185,7 +3410,7 @@ func (x *Txn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Txn.ProtoReflect.Descriptor instead.
 func (*Txn) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{30}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Txn) GetConditions() []*Condition {
@@ -3353,7 +3578,7 @@ type Bounds struct {
 
 func (x *Bounds) Reset() {
 	*x = Bounds{}
-	mi := &file_events_eventspb_model_proto_msgTypes[31]
+	mi := &file_events_eventspb_model_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3365,7 +3590,7 @@ func (x *Bounds) String() string {
 func (*Bounds) ProtoMessage() {}
 
 func (x *Bounds) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[31]
+	mi := &file_events_eventspb_model_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3378,7 +3603,7 @@ func (x *Bounds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bounds.ProtoReflect.Descriptor instead.
 func (*Bounds) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{31}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Bounds) GetDedupMs() int64 {
@@ -3438,7 +3663,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_events_eventspb_model_proto_msgTypes[32]
+	mi := &file_events_eventspb_model_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3450,7 +3675,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[32]
+	mi := &file_events_eventspb_model_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3463,7 +3688,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{32}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Outcome) GetReceipts() []*Receipt {
@@ -3550,7 +3775,7 @@ type Arrival struct {
 
 func (x *Arrival) Reset() {
 	*x = Arrival{}
-	mi := &file_events_eventspb_model_proto_msgTypes[33]
+	mi := &file_events_eventspb_model_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3562,7 +3787,7 @@ func (x *Arrival) String() string {
 func (*Arrival) ProtoMessage() {}
 
 func (x *Arrival) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[33]
+	mi := &file_events_eventspb_model_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3575,7 +3800,7 @@ func (x *Arrival) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Arrival.ProtoReflect.Descriptor instead.
 func (*Arrival) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{33}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Arrival) GetQueue() string {
@@ -3618,7 +3843,7 @@ type Replaced struct {
 
 func (x *Replaced) Reset() {
 	*x = Replaced{}
-	mi := &file_events_eventspb_model_proto_msgTypes[34]
+	mi := &file_events_eventspb_model_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3630,7 +3855,7 @@ func (x *Replaced) String() string {
 func (*Replaced) ProtoMessage() {}
 
 func (x *Replaced) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[34]
+	mi := &file_events_eventspb_model_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3643,7 +3868,7 @@ func (x *Replaced) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replaced.ProtoReflect.Descriptor instead.
 func (*Replaced) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{34}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Replaced) GetQueue() string {
@@ -3677,14 +3902,16 @@ type GroupInfo struct {
 	Failed    uint64 `protobuf:"varint,4,opt,name=failed,proto3" json:"failed,omitempty"`
 	Cancelled uint64 `protobuf:"varint,5,opt,name=cancelled,proto3" json:"cancelled,omitempty"`
 	// The sorted names of the queues in which it has live messages or dead letters.
-	Queues        []string `protobuf:"bytes,6,rep,name=queues,proto3" json:"queues,omitempty"`
+	Queues []string `protobuf:"bytes,6,rep,name=queues,proto3" json:"queues,omitempty"`
+	// How many of the waiting ones are held back for this very group; see Append.after.
+	Held          uint64 `protobuf:"varint,7,opt,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GroupInfo) Reset() {
 	*x = GroupInfo{}
-	mi := &file_events_eventspb_model_proto_msgTypes[35]
+	mi := &file_events_eventspb_model_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3696,7 +3923,7 @@ func (x *GroupInfo) String() string {
 func (*GroupInfo) ProtoMessage() {}
 
 func (x *GroupInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[35]
+	mi := &file_events_eventspb_model_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3709,7 +3936,7 @@ func (x *GroupInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupInfo.ProtoReflect.Descriptor instead.
 func (*GroupInfo) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{35}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *GroupInfo) GetWaiting() uint64 {
@@ -3754,6 +3981,13 @@ func (x *GroupInfo) GetQueues() []string {
 	return nil
 }
 
+func (x *GroupInfo) GetHeld() uint64 {
+	if x != nil {
+		return x.Held
+	}
+	return 0
+}
+
 // Unblocked names messages that no longer wait for a backoff, or for an earlier message with their key.
 type Unblocked struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3765,7 +3999,7 @@ type Unblocked struct {
 
 func (x *Unblocked) Reset() {
 	*x = Unblocked{}
-	mi := &file_events_eventspb_model_proto_msgTypes[36]
+	mi := &file_events_eventspb_model_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3777,7 +4011,7 @@ func (x *Unblocked) String() string {
 func (*Unblocked) ProtoMessage() {}
 
 func (x *Unblocked) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[36]
+	mi := &file_events_eventspb_model_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3790,7 +4024,7 @@ func (x *Unblocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unblocked.ProtoReflect.Descriptor instead.
 func (*Unblocked) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{36}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Unblocked) GetQueue() string {
@@ -3833,7 +4067,7 @@ type QueueInfo struct {
 
 func (x *QueueInfo) Reset() {
 	*x = QueueInfo{}
-	mi := &file_events_eventspb_model_proto_msgTypes[37]
+	mi := &file_events_eventspb_model_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3845,7 +4079,7 @@ func (x *QueueInfo) String() string {
 func (*QueueInfo) ProtoMessage() {}
 
 func (x *QueueInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[37]
+	mi := &file_events_eventspb_model_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3858,7 +4092,7 @@ func (x *QueueInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueInfo.ProtoReflect.Descriptor instead.
 func (*QueueInfo) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{37}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *QueueInfo) GetQueue() string {
@@ -3961,7 +4195,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_events_eventspb_model_proto_msgTypes[38]
+	mi := &file_events_eventspb_model_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3973,7 +4207,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[38]
+	mi := &file_events_eventspb_model_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3986,7 +4220,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{38}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Hold) GetReason() Hold_Reason {
@@ -4069,7 +4303,7 @@ type Failing struct {
 
 func (x *Failing) Reset() {
 	*x = Failing{}
-	mi := &file_events_eventspb_model_proto_msgTypes[39]
+	mi := &file_events_eventspb_model_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4081,7 +4315,7 @@ func (x *Failing) String() string {
 func (*Failing) ProtoMessage() {}
 
 func (x *Failing) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[39]
+	mi := &file_events_eventspb_model_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4094,7 +4328,7 @@ func (x *Failing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failing.ProtoReflect.Descriptor instead.
 func (*Failing) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{39}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Failing) GetCount() uint64 {
@@ -4156,7 +4390,7 @@ type StreamInfo struct {
 
 func (x *StreamInfo) Reset() {
 	*x = StreamInfo{}
-	mi := &file_events_eventspb_model_proto_msgTypes[40]
+	mi := &file_events_eventspb_model_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4168,7 +4402,7 @@ func (x *StreamInfo) String() string {
 func (*StreamInfo) ProtoMessage() {}
 
 func (x *StreamInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[40]
+	mi := &file_events_eventspb_model_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4181,7 +4415,7 @@ func (x *StreamInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamInfo.ProtoReflect.Descriptor instead.
 func (*StreamInfo) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{40}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *StreamInfo) GetStream() string {
@@ -4238,7 +4472,7 @@ type Cursor struct {
 
 func (x *Cursor) Reset() {
 	*x = Cursor{}
-	mi := &file_events_eventspb_model_proto_msgTypes[41]
+	mi := &file_events_eventspb_model_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4250,7 +4484,7 @@ func (x *Cursor) String() string {
 func (*Cursor) ProtoMessage() {}
 
 func (x *Cursor) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[41]
+	mi := &file_events_eventspb_model_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4263,7 +4497,7 @@ func (x *Cursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cursor.ProtoReflect.Descriptor instead.
 func (*Cursor) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{41}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Cursor) GetQueue() string {
@@ -4306,7 +4540,7 @@ type Stored struct {
 	// The line in which it waits. The group's ID is 0 if it has none, or came from a stream.
 	GroupId  uint64   `protobuf:"varint,14,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
 	Priority Priority `protobuf:"varint,15,opt,name=priority,proto3,enum=covey.events.v1.Priority" json:"priority,omitempty"`
-	// The dedup key, if it was appended with Replace.
+	// The dedup key, if it was appended with Replace, or a key that stands for Append.unique.
 	ReplaceKey string `protobuf:"bytes,16,opt,name=replace_key,json=replaceKey,proto3" json:"replace_key,omitempty"`
 	// The last Settle.waited_ms.
 	WaitedMs int64 `protobuf:"varint,17,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`
@@ -4316,6 +4550,7 @@ type Stored struct {
 	Uncounted bool `protobuf:"varint,19,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
 	// See Delivery.postponements.
 	Postponements uint32 `protobuf:"varint,40,opt,name=postponements,proto3" json:"postponements,omitempty"`
+	After         *After `protobuf:"bytes,41,opt,name=after,proto3" json:"after,omitempty"`
 	// The position in the stream that a subscription copied the message from, or 0.
 	Position      uint64 `protobuf:"varint,120,opt,name=position,proto3" json:"position,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -4324,7 +4559,7 @@ type Stored struct {
 
 func (x *Stored) Reset() {
 	*x = Stored{}
-	mi := &file_events_eventspb_model_proto_msgTypes[42]
+	mi := &file_events_eventspb_model_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4336,7 +4571,7 @@ func (x *Stored) String() string {
 func (*Stored) ProtoMessage() {}
 
 func (x *Stored) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_model_proto_msgTypes[42]
+	mi := &file_events_eventspb_model_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4349,7 +4584,7 @@ func (x *Stored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stored.ProtoReflect.Descriptor instead.
 func (*Stored) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_model_proto_rawDescGZIP(), []int{42}
+	return file_events_eventspb_model_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Stored) GetQueue() string {
@@ -4492,6 +4727,13 @@ func (x *Stored) GetPostponements() uint32 {
 	return 0
 }
 
+func (x *Stored) GetAfter() *After {
+	if x != nil {
+		return x.After
+	}
+	return nil
+}
+
 func (x *Stored) GetPosition() uint64 {
 	if x != nil {
 		return x.Position
@@ -4545,7 +4787,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\benvelope\x18\a \x01(\fR\benvelope\"7\n" +
 	"\vKafkaHeader\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value\"\x9a\x03\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\"\xc8\x03\n" +
 	"\x06Append\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x16\n" +
 	"\x06stream\x18\x02 \x01(\tR\x06stream\x12\x18\n" +
@@ -4560,7 +4802,34 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\fparent_queue\x18\x14 \x01(\tR\vparentQueue\x12\x1b\n" +
 	"\tparent_id\x18\x15 \x01(\tR\bparentId\x12\x1c\n" +
 	"\tuncounted\x18\x16 \x01(\bR\tuncounted\x12*\n" +
-	"\x05alias\x18\x17 \x01(\v2\x14.covey.events.v1.PutR\x05alias\"\x89\x01\n" +
+	"\x05alias\x18\x17 \x01(\v2\x14.covey.events.v1.PutR\x05alias\x12\x16\n" +
+	"\x06unique\x18\x18 \x01(\tR\x06unique\x12\x14\n" +
+	"\x05after\x18\x19 \x01(\tR\x05after\"Q\n" +
+	"\x05After\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x122\n" +
+	"\x06counts\x18\x02 \x01(\v2\x1a.covey.events.v1.GroupInfoR\x06counts\"\xd6\x03\n" +
+	"\bSchedule\x12\x12\n" +
+	"\x04cron\x18\x01 \x01(\tR\x04cron\x12\x12\n" +
+	"\x04zone\x18\x02 \x01(\tR\x04zone\x12 \n" +
+	"\fnext_unix_ms\x18\x03 \x01(\x03R\n" +
+	"nextUnixMs\x12 \n" +
+	"\flast_unix_ms\x18\x04 \x01(\x03R\n" +
+	"lastUnixMs\x12\x18\n" +
+	"\aproblem\x18\x05 \x01(\tR\aproblem\x12\x1c\n" +
+	"\tqualifier\x18\x06 \x01(\tR\tqualifier\x12!\n" +
+	"\fcontent_type\x18\a \x01(\tR\vcontentType\x12\x12\n" +
+	"\x04body\x18\b \x01(\fR\x04body\x12I\n" +
+	"\n" +
+	"attributes\x18\t \x03(\v2).covey.events.v1.Schedule.AttributesEntryR\n" +
+	"attributes\x12\x14\n" +
+	"\x05group\x18\n" +
+	" \x01(\tR\x05group\x12\x1a\n" +
+	"\bpriority\x18\v \x01(\tR\bpriority\x12\x1b\n" +
+	"\torder_key\x18\f \x01(\tR\borderKey\x12\x16\n" +
+	"\x06unique\x18\r \x01(\tR\x06unique\x1a=\n" +
+	"\x0fAttributesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x89\x01\n" +
 	"\aReplace\x12,\n" +
 	"\x06result\x18\x01 \x01(\v2\x14.covey.events.v1.PutR\x06result\x12\x16\n" +
 	"\x06except\x18\x02 \x03(\x04R\x06except\x12\x1a\n" +
@@ -4598,7 +4867,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"extraCalls\x12/\n" +
 	"\x06ending\x18\v \x01(\x0e2\x17.covey.events.v1.EndingR\x06ending\x12\x1b\n" +
 	"\twaited_ms\x18\f \x01(\x03R\bwaitedMs\x12\x1c\n" +
-	"\tpostponed\x18( \x01(\bR\tpostponed\"\x87\x03\n" +
+	"\tpostponed\x18( \x01(\bR\tpostponed\"\xb5\x03\n" +
 	"\bDelivery\x12,\n" +
 	"\x05lease\x18\x01 \x01(\v2\x16.covey.events.v1.LeaseR\x05lease\x122\n" +
 	"\amessage\x18\x02 \x01(\v2\x18.covey.events.v1.MessageR\amessage\x12\x19\n" +
@@ -4612,7 +4881,8 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\twaited_ms\x18\t \x01(\x03R\bwaitedMs\x12\x1c\n" +
 	"\tunhurried\x18\n" +
 	" \x01(\bR\tunhurried\x12$\n" +
-	"\rpostponements\x18( \x01(\rR\rpostponements\x12\x1a\n" +
+	"\rpostponements\x18( \x01(\rR\rpostponements\x12,\n" +
+	"\x05after\x18) \x01(\v2\x16.covey.events.v1.AfterR\x05after\x12\x1a\n" +
 	"\bposition\x18x \x01(\x04R\bposition\"\x9e\x01\n" +
 	"\x05Batch\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x129\n" +
@@ -4795,14 +5065,15 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\bReplaced\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x0e\n" +
-	"\x02id\x18\x03 \x01(\tR\x02id\"\xab\x01\n" +
+	"\x02id\x18\x03 \x01(\tR\x02id\"\xbf\x01\n" +
 	"\tGroupInfo\x12\x18\n" +
 	"\awaiting\x18\x01 \x01(\x04R\awaiting\x12\x18\n" +
 	"\arunning\x18\x02 \x01(\x04R\arunning\x12\x1c\n" +
 	"\tsucceeded\x18\x03 \x01(\x04R\tsucceeded\x12\x16\n" +
 	"\x06failed\x18\x04 \x01(\x04R\x06failed\x12\x1c\n" +
 	"\tcancelled\x18\x05 \x01(\x04R\tcancelled\x12\x16\n" +
-	"\x06queues\x18\x06 \x03(\tR\x06queues\"5\n" +
+	"\x06queues\x18\x06 \x03(\tR\x06queues\x12\x12\n" +
+	"\x04held\x18\a \x01(\x04R\x04held\"5\n" +
 	"\tUnblocked\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04seqs\x18\x02 \x03(\x04R\x04seqs\"\xcd\x02\n" +
@@ -4865,7 +5136,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x06newest\x18\x06 \x01(\x04R\x06newest\":\n" +
 	"\x06Cursor\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x1a\n" +
-	"\bposition\x18\x02 \x01(\x04R\bposition\"\xa3\x05\n" +
+	"\bposition\x18\x02 \x01(\x04R\bposition\"\xd1\x05\n" +
 	"\x06Stored\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x18\n" +
@@ -4889,7 +5160,8 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\twaited_ms\x18\x11 \x01(\x03R\bwaitedMs\x12)\n" +
 	"\x04mark\x18\x12 \x01(\v2\x15.covey.events.v1.MarkR\x04mark\x12\x1c\n" +
 	"\tuncounted\x18\x13 \x01(\bR\tuncounted\x12$\n" +
-	"\rpostponements\x18( \x01(\rR\rpostponements\x12\x1a\n" +
+	"\rpostponements\x18( \x01(\rR\rpostponements\x12,\n" +
+	"\x05after\x18) \x01(\v2\x16.covey.events.v1.AfterR\x05after\x12\x1a\n" +
 	"\bposition\x18x \x01(\x04R\bposition*D\n" +
 	"\bPriority\x12\x13\n" +
 	"\x0fPRIORITY_NORMAL\x10\x00\x12\x11\n" +
@@ -4927,7 +5199,7 @@ func file_events_eventspb_model_proto_rawDescGZIP() []byte {
 }
 
 var file_events_eventspb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_events_eventspb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
+var file_events_eventspb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_events_eventspb_model_proto_goTypes = []any{
 	(Priority)(0),       // 0: covey.events.v1.Priority
 	(Verdict)(0),        // 1: covey.events.v1.Verdict
@@ -4940,109 +5212,116 @@ var file_events_eventspb_model_proto_goTypes = []any{
 	(*KafkaRecord)(nil), // 8: covey.events.v1.KafkaRecord
 	(*KafkaHeader)(nil), // 9: covey.events.v1.KafkaHeader
 	(*Append)(nil),      // 10: covey.events.v1.Append
-	(*Replace)(nil),     // 11: covey.events.v1.Replace
-	(*Mark)(nil),        // 12: covey.events.v1.Mark
-	(*Receipt)(nil),     // 13: covey.events.v1.Receipt
-	(*Lease)(nil),       // 14: covey.events.v1.Lease
-	(*Settle)(nil),      // 15: covey.events.v1.Settle
-	(*Delivery)(nil),    // 16: covey.events.v1.Delivery
-	(*Batch)(nil),       // 17: covey.events.v1.Batch
-	(*Record)(nil),      // 18: covey.events.v1.Record
-	(*Item)(nil),        // 19: covey.events.v1.Item
-	(*Removed)(nil),     // 20: covey.events.v1.Removed
-	(*Condition)(nil),   // 21: covey.events.v1.Condition
-	(*Put)(nil),         // 22: covey.events.v1.Put
-	(*Timer)(nil),       // 23: covey.events.v1.Timer
-	(*Delete)(nil),      // 24: covey.events.v1.Delete
-	(*Change)(nil),      // 25: covey.events.v1.Change
-	(*Subscribe)(nil),   // 26: covey.events.v1.Subscribe
-	(*Unsubscribe)(nil), // 27: covey.events.v1.Unsubscribe
-	(*Purge)(nil),       // 28: covey.events.v1.Purge
-	(*Redrive)(nil),     // 29: covey.events.v1.Redrive
-	(*Span)(nil),        // 30: covey.events.v1.Span
-	(*Feed)(nil),        // 31: covey.events.v1.Feed
-	(*Trim)(nil),        // 32: covey.events.v1.Trim
-	(*Drop)(nil),        // 33: covey.events.v1.Drop
-	(*Forget)(nil),      // 34: covey.events.v1.Forget
-	(*Referrer)(nil),    // 35: covey.events.v1.Referrer
-	(*Txn)(nil),         // 36: covey.events.v1.Txn
-	(*Bounds)(nil),      // 37: covey.events.v1.Bounds
-	(*Outcome)(nil),     // 38: covey.events.v1.Outcome
-	(*Arrival)(nil),     // 39: covey.events.v1.Arrival
-	(*Replaced)(nil),    // 40: covey.events.v1.Replaced
-	(*GroupInfo)(nil),   // 41: covey.events.v1.GroupInfo
-	(*Unblocked)(nil),   // 42: covey.events.v1.Unblocked
-	(*QueueInfo)(nil),   // 43: covey.events.v1.QueueInfo
-	(*Hold)(nil),        // 44: covey.events.v1.Hold
-	(*Failing)(nil),     // 45: covey.events.v1.Failing
-	(*StreamInfo)(nil),  // 46: covey.events.v1.StreamInfo
-	(*Cursor)(nil),      // 47: covey.events.v1.Cursor
-	(*Stored)(nil),      // 48: covey.events.v1.Stored
-	nil,                 // 49: covey.events.v1.Message.AttributesEntry
-	nil,                 // 50: covey.events.v1.Txn.CauseEntry
-	(*Piece)(nil),       // 51: covey.events.v1.Piece
+	(*After)(nil),       // 11: covey.events.v1.After
+	(*Schedule)(nil),    // 12: covey.events.v1.Schedule
+	(*Replace)(nil),     // 13: covey.events.v1.Replace
+	(*Mark)(nil),        // 14: covey.events.v1.Mark
+	(*Receipt)(nil),     // 15: covey.events.v1.Receipt
+	(*Lease)(nil),       // 16: covey.events.v1.Lease
+	(*Settle)(nil),      // 17: covey.events.v1.Settle
+	(*Delivery)(nil),    // 18: covey.events.v1.Delivery
+	(*Batch)(nil),       // 19: covey.events.v1.Batch
+	(*Record)(nil),      // 20: covey.events.v1.Record
+	(*Item)(nil),        // 21: covey.events.v1.Item
+	(*Removed)(nil),     // 22: covey.events.v1.Removed
+	(*Condition)(nil),   // 23: covey.events.v1.Condition
+	(*Put)(nil),         // 24: covey.events.v1.Put
+	(*Timer)(nil),       // 25: covey.events.v1.Timer
+	(*Delete)(nil),      // 26: covey.events.v1.Delete
+	(*Change)(nil),      // 27: covey.events.v1.Change
+	(*Subscribe)(nil),   // 28: covey.events.v1.Subscribe
+	(*Unsubscribe)(nil), // 29: covey.events.v1.Unsubscribe
+	(*Purge)(nil),       // 30: covey.events.v1.Purge
+	(*Redrive)(nil),     // 31: covey.events.v1.Redrive
+	(*Span)(nil),        // 32: covey.events.v1.Span
+	(*Feed)(nil),        // 33: covey.events.v1.Feed
+	(*Trim)(nil),        // 34: covey.events.v1.Trim
+	(*Drop)(nil),        // 35: covey.events.v1.Drop
+	(*Forget)(nil),      // 36: covey.events.v1.Forget
+	(*Referrer)(nil),    // 37: covey.events.v1.Referrer
+	(*Txn)(nil),         // 38: covey.events.v1.Txn
+	(*Bounds)(nil),      // 39: covey.events.v1.Bounds
+	(*Outcome)(nil),     // 40: covey.events.v1.Outcome
+	(*Arrival)(nil),     // 41: covey.events.v1.Arrival
+	(*Replaced)(nil),    // 42: covey.events.v1.Replaced
+	(*GroupInfo)(nil),   // 43: covey.events.v1.GroupInfo
+	(*Unblocked)(nil),   // 44: covey.events.v1.Unblocked
+	(*QueueInfo)(nil),   // 45: covey.events.v1.QueueInfo
+	(*Hold)(nil),        // 46: covey.events.v1.Hold
+	(*Failing)(nil),     // 47: covey.events.v1.Failing
+	(*StreamInfo)(nil),  // 48: covey.events.v1.StreamInfo
+	(*Cursor)(nil),      // 49: covey.events.v1.Cursor
+	(*Stored)(nil),      // 50: covey.events.v1.Stored
+	nil,                 // 51: covey.events.v1.Message.AttributesEntry
+	nil,                 // 52: covey.events.v1.Schedule.AttributesEntry
+	nil,                 // 53: covey.events.v1.Txn.CauseEntry
+	(*Piece)(nil),       // 54: covey.events.v1.Piece
 }
 var file_events_eventspb_model_proto_depIdxs = []int32{
-	49, // 0: covey.events.v1.Message.attributes:type_name -> covey.events.v1.Message.AttributesEntry
+	51, // 0: covey.events.v1.Message.attributes:type_name -> covey.events.v1.Message.AttributesEntry
 	0,  // 1: covey.events.v1.Message.priority:type_name -> covey.events.v1.Priority
 	8,  // 2: covey.events.v1.Message.kafka:type_name -> covey.events.v1.KafkaRecord
-	51, // 3: covey.events.v1.Message.pieces:type_name -> covey.events.v1.Piece
+	54, // 3: covey.events.v1.Message.pieces:type_name -> covey.events.v1.Piece
 	7,  // 4: covey.events.v1.Message.input:type_name -> covey.events.v1.ObjectName
 	7,  // 5: covey.events.v1.Message.output:type_name -> covey.events.v1.ObjectName
 	9,  // 6: covey.events.v1.KafkaRecord.headers:type_name -> covey.events.v1.KafkaHeader
-	11, // 7: covey.events.v1.Append.replace:type_name -> covey.events.v1.Replace
-	22, // 8: covey.events.v1.Append.alias:type_name -> covey.events.v1.Put
-	22, // 9: covey.events.v1.Replace.result:type_name -> covey.events.v1.Put
-	22, // 10: covey.events.v1.Mark.result:type_name -> covey.events.v1.Put
-	14, // 11: covey.events.v1.Settle.lease:type_name -> covey.events.v1.Lease
-	1,  // 12: covey.events.v1.Settle.verdict:type_name -> covey.events.v1.Verdict
-	2,  // 13: covey.events.v1.Settle.ending:type_name -> covey.events.v1.Ending
-	14, // 14: covey.events.v1.Delivery.lease:type_name -> covey.events.v1.Lease
-	6,  // 15: covey.events.v1.Delivery.message:type_name -> covey.events.v1.Message
-	16, // 16: covey.events.v1.Batch.deliveries:type_name -> covey.events.v1.Delivery
-	6,  // 17: covey.events.v1.Record.message:type_name -> covey.events.v1.Message
-	20, // 18: covey.events.v1.Item.removed:type_name -> covey.events.v1.Removed
-	0,  // 19: covey.events.v1.Removed.priority:type_name -> covey.events.v1.Priority
-	23, // 20: covey.events.v1.Put.timer:type_name -> covey.events.v1.Timer
-	19, // 21: covey.events.v1.Change.old:type_name -> covey.events.v1.Item
-	19, // 22: covey.events.v1.Change.new:type_name -> covey.events.v1.Item
-	22, // 23: covey.events.v1.Purge.result:type_name -> covey.events.v1.Put
-	30, // 24: covey.events.v1.Redrive.span:type_name -> covey.events.v1.Span
-	21, // 25: covey.events.v1.Txn.conditions:type_name -> covey.events.v1.Condition
-	15, // 26: covey.events.v1.Txn.settles:type_name -> covey.events.v1.Settle
-	22, // 27: covey.events.v1.Txn.puts:type_name -> covey.events.v1.Put
-	24, // 28: covey.events.v1.Txn.deletes:type_name -> covey.events.v1.Delete
-	10, // 29: covey.events.v1.Txn.appends:type_name -> covey.events.v1.Append
-	26, // 30: covey.events.v1.Txn.subscribes:type_name -> covey.events.v1.Subscribe
-	27, // 31: covey.events.v1.Txn.unsubscribes:type_name -> covey.events.v1.Unsubscribe
-	28, // 32: covey.events.v1.Txn.purges:type_name -> covey.events.v1.Purge
-	29, // 33: covey.events.v1.Txn.redrives:type_name -> covey.events.v1.Redrive
-	33, // 34: covey.events.v1.Txn.drops:type_name -> covey.events.v1.Drop
-	34, // 35: covey.events.v1.Txn.forgets:type_name -> covey.events.v1.Forget
-	31, // 36: covey.events.v1.Txn.feeds:type_name -> covey.events.v1.Feed
-	32, // 37: covey.events.v1.Txn.trims:type_name -> covey.events.v1.Trim
-	50, // 38: covey.events.v1.Txn.cause:type_name -> covey.events.v1.Txn.CauseEntry
-	37, // 39: covey.events.v1.Txn.bounds:type_name -> covey.events.v1.Bounds
-	13, // 40: covey.events.v1.Outcome.receipts:type_name -> covey.events.v1.Receipt
-	42, // 41: covey.events.v1.Outcome.unblocked:type_name -> covey.events.v1.Unblocked
-	39, // 42: covey.events.v1.Outcome.arrivals:type_name -> covey.events.v1.Arrival
-	40, // 43: covey.events.v1.Outcome.replaced:type_name -> covey.events.v1.Replaced
-	40, // 44: covey.events.v1.Outcome.marked:type_name -> covey.events.v1.Replaced
-	0,  // 45: covey.events.v1.Arrival.priority:type_name -> covey.events.v1.Priority
-	44, // 46: covey.events.v1.QueueInfo.hold:type_name -> covey.events.v1.Hold
-	45, // 47: covey.events.v1.QueueInfo.failing:type_name -> covey.events.v1.Failing
-	4,  // 48: covey.events.v1.Hold.reason:type_name -> covey.events.v1.Hold.Reason
-	5,  // 49: covey.events.v1.Hold.cause:type_name -> covey.events.v1.Hold.Cause
-	47, // 50: covey.events.v1.StreamInfo.cursors:type_name -> covey.events.v1.Cursor
-	3,  // 51: covey.events.v1.Stored.state:type_name -> covey.events.v1.State
-	6,  // 52: covey.events.v1.Stored.message:type_name -> covey.events.v1.Message
-	0,  // 53: covey.events.v1.Stored.priority:type_name -> covey.events.v1.Priority
-	12, // 54: covey.events.v1.Stored.mark:type_name -> covey.events.v1.Mark
-	55, // [55:55] is the sub-list for method output_type
-	55, // [55:55] is the sub-list for method input_type
-	55, // [55:55] is the sub-list for extension type_name
-	55, // [55:55] is the sub-list for extension extendee
-	0,  // [0:55] is the sub-list for field type_name
+	13, // 7: covey.events.v1.Append.replace:type_name -> covey.events.v1.Replace
+	24, // 8: covey.events.v1.Append.alias:type_name -> covey.events.v1.Put
+	43, // 9: covey.events.v1.After.counts:type_name -> covey.events.v1.GroupInfo
+	52, // 10: covey.events.v1.Schedule.attributes:type_name -> covey.events.v1.Schedule.AttributesEntry
+	24, // 11: covey.events.v1.Replace.result:type_name -> covey.events.v1.Put
+	24, // 12: covey.events.v1.Mark.result:type_name -> covey.events.v1.Put
+	16, // 13: covey.events.v1.Settle.lease:type_name -> covey.events.v1.Lease
+	1,  // 14: covey.events.v1.Settle.verdict:type_name -> covey.events.v1.Verdict
+	2,  // 15: covey.events.v1.Settle.ending:type_name -> covey.events.v1.Ending
+	16, // 16: covey.events.v1.Delivery.lease:type_name -> covey.events.v1.Lease
+	6,  // 17: covey.events.v1.Delivery.message:type_name -> covey.events.v1.Message
+	11, // 18: covey.events.v1.Delivery.after:type_name -> covey.events.v1.After
+	18, // 19: covey.events.v1.Batch.deliveries:type_name -> covey.events.v1.Delivery
+	6,  // 20: covey.events.v1.Record.message:type_name -> covey.events.v1.Message
+	22, // 21: covey.events.v1.Item.removed:type_name -> covey.events.v1.Removed
+	0,  // 22: covey.events.v1.Removed.priority:type_name -> covey.events.v1.Priority
+	25, // 23: covey.events.v1.Put.timer:type_name -> covey.events.v1.Timer
+	21, // 24: covey.events.v1.Change.old:type_name -> covey.events.v1.Item
+	21, // 25: covey.events.v1.Change.new:type_name -> covey.events.v1.Item
+	24, // 26: covey.events.v1.Purge.result:type_name -> covey.events.v1.Put
+	32, // 27: covey.events.v1.Redrive.span:type_name -> covey.events.v1.Span
+	23, // 28: covey.events.v1.Txn.conditions:type_name -> covey.events.v1.Condition
+	17, // 29: covey.events.v1.Txn.settles:type_name -> covey.events.v1.Settle
+	24, // 30: covey.events.v1.Txn.puts:type_name -> covey.events.v1.Put
+	26, // 31: covey.events.v1.Txn.deletes:type_name -> covey.events.v1.Delete
+	10, // 32: covey.events.v1.Txn.appends:type_name -> covey.events.v1.Append
+	28, // 33: covey.events.v1.Txn.subscribes:type_name -> covey.events.v1.Subscribe
+	29, // 34: covey.events.v1.Txn.unsubscribes:type_name -> covey.events.v1.Unsubscribe
+	30, // 35: covey.events.v1.Txn.purges:type_name -> covey.events.v1.Purge
+	31, // 36: covey.events.v1.Txn.redrives:type_name -> covey.events.v1.Redrive
+	35, // 37: covey.events.v1.Txn.drops:type_name -> covey.events.v1.Drop
+	36, // 38: covey.events.v1.Txn.forgets:type_name -> covey.events.v1.Forget
+	33, // 39: covey.events.v1.Txn.feeds:type_name -> covey.events.v1.Feed
+	34, // 40: covey.events.v1.Txn.trims:type_name -> covey.events.v1.Trim
+	53, // 41: covey.events.v1.Txn.cause:type_name -> covey.events.v1.Txn.CauseEntry
+	39, // 42: covey.events.v1.Txn.bounds:type_name -> covey.events.v1.Bounds
+	15, // 43: covey.events.v1.Outcome.receipts:type_name -> covey.events.v1.Receipt
+	44, // 44: covey.events.v1.Outcome.unblocked:type_name -> covey.events.v1.Unblocked
+	41, // 45: covey.events.v1.Outcome.arrivals:type_name -> covey.events.v1.Arrival
+	42, // 46: covey.events.v1.Outcome.replaced:type_name -> covey.events.v1.Replaced
+	42, // 47: covey.events.v1.Outcome.marked:type_name -> covey.events.v1.Replaced
+	0,  // 48: covey.events.v1.Arrival.priority:type_name -> covey.events.v1.Priority
+	46, // 49: covey.events.v1.QueueInfo.hold:type_name -> covey.events.v1.Hold
+	47, // 50: covey.events.v1.QueueInfo.failing:type_name -> covey.events.v1.Failing
+	4,  // 51: covey.events.v1.Hold.reason:type_name -> covey.events.v1.Hold.Reason
+	5,  // 52: covey.events.v1.Hold.cause:type_name -> covey.events.v1.Hold.Cause
+	49, // 53: covey.events.v1.StreamInfo.cursors:type_name -> covey.events.v1.Cursor
+	3,  // 54: covey.events.v1.Stored.state:type_name -> covey.events.v1.State
+	6,  // 55: covey.events.v1.Stored.message:type_name -> covey.events.v1.Message
+	0,  // 56: covey.events.v1.Stored.priority:type_name -> covey.events.v1.Priority
+	14, // 57: covey.events.v1.Stored.mark:type_name -> covey.events.v1.Mark
+	11, // 58: covey.events.v1.Stored.after:type_name -> covey.events.v1.After
+	59, // [59:59] is the sub-list for method output_type
+	59, // [59:59] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_events_eventspb_model_proto_init() }
@@ -5051,14 +5330,14 @@ func file_events_eventspb_model_proto_init() {
 		return
 	}
 	file_events_eventspb_object_proto_init()
-	file_events_eventspb_model_proto_msgTypes[15].OneofWrappers = []any{
+	file_events_eventspb_model_proto_msgTypes[17].OneofWrappers = []any{
 		(*Condition_Revision)(nil),
 		(*Condition_Below)(nil),
 		(*Condition_Exists)(nil),
 		(*Condition_Newest)(nil),
 		(*Condition_Fewer)(nil),
 	}
-	file_events_eventspb_model_proto_msgTypes[20].OneofWrappers = []any{
+	file_events_eventspb_model_proto_msgTypes[22].OneofWrappers = []any{
 		(*Subscribe_Now)(nil),
 		(*Subscribe_Position)(nil),
 		(*Subscribe_TimeUnixMs)(nil),
@@ -5069,7 +5348,7 @@ func file_events_eventspb_model_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_events_eventspb_model_proto_rawDesc), len(file_events_eventspb_model_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   45,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -143,10 +143,10 @@ func (r rules) validateAppend(a *eventspb.Append, l *storepb.Envelope) error {
 	if err := r.validateNames(a.GetQueue()+a.GetStream(), l.GetId()); err != nil {
 		return err
 	}
-	if n := max(len(l.GetKey()), len(a.GetDedup())); n > r.keyPart {
+	if n := max(len(l.GetKey()), len(a.GetDedup()), len(a.GetUnique())); n > r.keyPart {
 		return fmt.Errorf("message key or dedup key is %d bytes; the limit is %d", n, r.keyPart)
 	}
-	if n := len(l.GetGroup()); n > r.keyPart {
+	if n := max(len(l.GetGroup()), len(a.GetAfter())); n > r.keyPart {
 		return fmt.Errorf("the group's name is %d bytes; the limit is %d", n, r.keyPart)
 	}
 	if !slices.Contains(events.Priorities[:], l.GetPriority()) {
@@ -154,6 +154,12 @@ func (r rules) validateAppend(a *eventspb.Append, l *storepb.Envelope) error {
 	}
 	if a.GetReplace() != nil && (a.GetDedup() == "" || a.GetQueue() == "") {
 		return errors.New("only a message with a dedup key, in a queue, can replace another")
+	}
+	if a.GetQueue() == "" && a.GetUnique()+a.GetAfter() != "" {
+		return errors.New("only a message in a queue can be unique, or follow a group")
+	}
+	if a.GetReplace() != nil && a.GetUnique() != "" {
+		return errors.New("a unique message cannot replace another")
 	}
 	if err := errors.Join(r.validateResult(a.GetReplace().GetResult()), r.validateResult(a.GetAlias())); err != nil {
 		return err

@@ -100,6 +100,9 @@ func (w *writeTxn) addToGroup(h *storepb.Header, list uint64) {
 	if h.GetUncounted() {
 		share.Uncounted++
 	}
+	if heldForOwnGroup(h) {
+		share.Held++
+	}
 }
 
 // removeFromGroup undoes addToGroup.
@@ -113,6 +116,9 @@ func (w *writeTxn) removeFromGroup(h *storepb.Header, list uint64) {
 	if h.GetUncounted() {
 		share.Uncounted--
 	}
+	if heldForOwnGroup(h) {
+		share.Held--
+	}
 	if share.GetCount() == 0 {
 		g.Shares = slices.DeleteFunc(g.Shares, func(s *storepb.Share) bool { return s == share })
 	}
@@ -122,6 +128,9 @@ func (w *writeTxn) removeFromGroup(h *storepb.Header, list uint64) {
 	g.DeadlineMs = w.after(w.bounds.groupMs)
 	if counted(share) == 0 {
 		w.out.Drained = append(w.out.Drained, h.GetGroup())
+	}
+	if counted(share) == share.GetHeld() {
+		w.maybeFinished = append(w.maybeFinished, h.GetGroup())
 	}
 }
 
@@ -247,6 +256,7 @@ func (v *view) groupInfo(id uint64) *eventspb.GroupInfo {
 			info.Failed += counted(share)
 		case exists:
 			info.Waiting += counted(share)
+			info.Held += share.GetHeld()
 		default: // the list was purged or dropped, and its sweep will count the same
 			info.Cancelled += counted(share)
 		}
@@ -280,11 +290,13 @@ func (v *view) groupQueues(id uint64) []*eventspb.GroupQueue {
 	return slices.SortedFunc(maps.Values(byName), func(a, b *eventspb.GroupQueue) int { return cmp.Compare(a.GetQueue(), b.GetQueue()) })
 }
 
-// Unfinished returns the number of live messages that the group with an ID counts.
+// Unfinished returns the number of live messages that the group with an ID counts, without those that are held back for it.
 func (st *Store) Unfinished(id uint64) (n uint64, err error) {
-	err = st.read(func(v *view) { n = v.groupInfo(id).GetWaiting() })
+	err = st.read(func(v *view) { n = unfinished(v.groupInfo(id)) })
 	return n, err
 }
+
+func unfinished(g *eventspb.GroupInfo) uint64 { return g.GetWaiting() - g.GetHeld() }
 
 // Groups is [Store.Group] for a page of an app's groups.
 func (st *Store) Groups(req *eventspb.ListGroupsRequest, leases Leases) (*eventspb.ListGroupsResponse, error) {

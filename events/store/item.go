@@ -272,16 +272,15 @@ func (v *view) eachItem(keyspace uint64, req *eventspb.RangeRequest, f func(*eve
 	}
 }
 
-// NextExpiry returns the next time at which there is something to expire or sweep. Any
+// NextExpiry returns the next time at which there is something to expire, sweep or release. Any
 // entry at or after that time does the work, so the leader commits an empty
 // transaction.
 func (st *Store) NextExpiry() (ms int64, ok bool, err error) {
 	err = st.read(func(v *view) {
-		v.each(garbage, nil, nil, func(_, _ []byte) bool {
-			ms = v.state().GetClockMs()
+		if state := v.state(); v.firstKey(garbage) != nil || len(state.GetReleases()) > 0 {
+			ms = state.GetClockMs()
 			ok = true
-			return false
-		})
+		}
 		v.each(expiry, nil, nil, func(key, _ []byte) bool {
 			if n, _ := cutNumber(key); !ok || int64(n) < ms {
 				ms = int64(n)

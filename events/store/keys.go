@@ -29,7 +29,8 @@ const (
 	groups                    // group → Group
 	groupNames                // scope, name → group
 	groupItems                // group, key in items → empty
-	replaceable               // list, dedup key, seq → empty, for messages appended with Replace or superseded, and with the empty key for those with a Mark
+	replaceable               // list, replace key, seq → empty, and with the empty key for the messages with a Mark
+	holds                     // group, ticket → list, seq, for the messages with a Hold
 	bucketCount
 )
 
@@ -37,6 +38,7 @@ const (
 var bucketNames = [bucketCount]string{
 	"meta", "queues", "streams", "keyspaces", "owners", "messages", "records", "refcounts", "ids", "order", "due",
 	"cursors", "items", "dedups", "expiry", "blobs", "garbage", "timers", "lines", "groups", "groupnames", "groupitems", "replaceable",
+	"holds",
 }
 
 // fill returns the part of a page that stays in it when it splits. See events/store/DESIGN.md

@@ -72,6 +72,9 @@ func (w *writeTxn) addMessage(s *storepb.MessageList, seq uint64, h *storepb.Hea
 	if h.GetMark() != nil {
 		w.put(replaceable, orderKey(s.GetId(), markedKey, seq), emptyValue)
 	}
+	if h.GetHold() != nil {
+		w.put(holds, holdKey(h.GetHold()), seqKey(s.GetId(), seq))
+	}
 	w.addToLine(s, seq, h)
 	w.addDue(s, seq, h.GetDueMs())
 	s.Count++
@@ -93,6 +96,9 @@ func (w *writeTxn) removeMessage(s *storepb.MessageList, seq uint64, h *storepb.
 	}
 	if h.GetMark() != nil {
 		w.remove(replaceable, orderKey(s.GetId(), markedKey, seq))
+	}
+	if h.GetHold() != nil {
+		w.remove(holds, holdKey(h.GetHold()))
 	}
 	w.removeFromLine(s, seq, h)
 	w.removeDue(s, seq, h.GetDueMs())

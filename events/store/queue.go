@@ -20,6 +20,9 @@ func (w *writeTxn) enqueue(a *eventspb.Append, l *storepb.Envelope) *eventspb.Re
 	q := w.queue(a.GetQueue())
 	repeat := repeatKey(a, l.GetId())
 	original, freed := w.findOriginal(q.GetId(), repeat, l.GetId())
+	if original == nil && a.GetDeadReason() == "" {
+		original = w.findUnique(q.GetWaiting(), a.GetUnique())
+	}
 	if original != nil {
 		w.putAlias(a.GetAlias(), l.GetId(), original.GetId())
 		return original
@@ -27,7 +30,10 @@ func (w *writeTxn) enqueue(a *eventspb.Append, l *storepb.Envelope) *eventspb.Re
 	h := &storepb.Header{
 		Id: l.GetId(), Key: l.GetKey(), AcceptedUnixMs: w.wallMs, AcceptedMs: w.state.GetClockMs(), Blob: l.GetBlob(),
 		Barrier: l.GetBarrier(), Attempt: 1, DueMs: w.after(a.GetDelayMs()), Transient: a.GetTransient(),
-		Group: w.openGroup(a.GetQueue(), l.GetGroup()), Priority: l.GetPriority(), Uncounted: a.GetUncounted(),
+		Group: w.openGroup(a.GetQueue(), l.GetGroup()), Priority: l.GetPriority(), Uncounted: a.GetUncounted(), ReplaceKey: uniqueKey(a.GetUnique()),
+	}
+	if a.GetAfter() != "" {
+		h.After = &eventspb.After{Group: a.GetAfter()}
 	}
 	if a.GetReplace() != nil {
 		h.ReplaceKey = a.GetDedup()
@@ -41,6 +47,8 @@ func (w *writeTxn) enqueue(a *eventspb.Append, l *storepb.Envelope) *eventspb.Re
 		h.Reason = a.GetDeadReason()
 		h.Attempt = max(a.GetAttempt(), 1)
 		h.DueMs = 0
+	} else {
+		w.hold(a.GetQueue(), h)
 	}
 	value := w.pack(h, a.GetMessage())
 	w.retainBlobs(h.GetTransient(), h.GetBlob())
@@ -214,6 +222,7 @@ func (w *writeTxn) redrive(r *eventspb.Redrive, out *eventspb.Outcome) {
 		h.WaitedMs = 0
 		h.Reason = ""
 		h.AcceptedMs = w.state.GetClockMs()
+		w.hold(r.GetQueue(), h)
 		w.addLive(r.GetQueue(), q, h, append(w.withHeader(h, len(msg)), msg...))
 		out.Moved++
 	}

@@ -18,6 +18,7 @@ func (w *writeTxn) entry(e Entry) []*eventspb.TxnResult {
 			w.out = &eventspb.Outcome{}
 			w.expire()
 			w.sweep()
+			w.noteFinished()
 		}
 		// Check everything before writing, because a single Txn cannot be rolled back.
 		if refusal := w.check(txn); refusal != nil {
@@ -107,5 +108,7 @@ func (w *writeTxn) run(txn *eventspb.Txn) *eventspb.Outcome {
 	if ms := txn.GetFireUnixMs(); ms > 0 {
 		out.Fired = w.fire(ms)
 	}
+	w.noteFinished()
+	w.releaseHeld()
 	return out
 }

@@ -29,6 +29,8 @@ type writeTxn struct {
 	descriptors map[descriptorKey]*descriptor
 	// groups holds the groups that the current entry has changed, by ID.
 	groups map[uint64]*storepb.Group
+	// maybeFinished holds the IDs of the groups that noteFinished must look at.
+	maybeFinished []uint64
 	// out is the outcome of the current Txn, and arrived holds the lines in its Arrivals.
 	out     *eventspb.Outcome
 	arrived map[arrival]bool

@@ -1,6 +1,7 @@
 package trigger
 
 import (
+	"math"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
@@ -44,6 +45,8 @@ func (b *Bindings) Policy(name string) events.Policy {
 	switch kind {
 	case events.KindSend:
 		return events.Policy{Serve: true, Batch: 1, MaxInFlight: view.MemberCount() * fallbackPerNode, Attempts: dispatch.SendAttempts + spareAttempts}
+	case events.KindSchedule: // a lost message would stop its schedule for good
+		return events.Policy{Serve: true, MaxInFlight: view.MemberCount() * forwardsPerNode, Attempts: math.MaxInt}
 	case events.KindAsync, events.KindTrigger, events.KindQueue:
 		return b.queue(view, kind, state.SourceKey{Kind: state.QueueSource, App: state.AppName(app), Name: rest}, name)
 	default:

@@ -40,6 +40,8 @@ paths:
       - $ref: '#/components/parameters/X-Covey-Priority'
       - $ref: '#/components/parameters/X-Covey-Order-Key'
       - $ref: '#/components/parameters/X-Covey-Replace'
+      - $ref: '#/components/parameters/X-Covey-Unique'
+      - $ref: '#/components/parameters/X-Covey-After'
       - $ref: '#/components/parameters/traceparent'
       requestBody: &body
         content:
@@ -89,6 +91,8 @@ paths:
       - $ref: '#/components/parameters/X-Covey-Priority'
       - $ref: '#/components/parameters/X-Covey-Order-Key'
       - $ref: '#/components/parameters/X-Covey-Replace'
+      - $ref: '#/components/parameters/X-Covey-Unique'
+      - $ref: '#/components/parameters/X-Covey-After'
       - $ref: '#/components/parameters/traceparent'
       requestBody: *body
       responses: *results
@@ -349,6 +353,12 @@ components:
       in: query
       description: The operation's options, such as covey-revision, and an object's metadata, encoded like a query.
       schema: {type: string}
+    schedule.key:
+      name: key
+      in: query
+      required: true
+      description: The schedule's key.
+      schema: {type: string}
     store.key:
       name: key
       in: query
@@ -405,6 +415,16 @@ components:
       name: X-Covey-Order-Key
       in: header
       description: A function's asynchronous calls with the same ordering key run one at a time, in the order of their submission.
+      schema: {type: string}
+    X-Covey-Unique:
+      name: X-Covey-Unique
+      in: header
+      description: While an asynchronous call of the function with this key waits or runs, the response names that call as a duplicate, and no other is stored.
+      schema: {type: string}
+    X-Covey-After:
+      name: X-Covey-After
+      in: header
+      description: The asynchronous call begins when this group has no unfinished call.
       schema: {type: string}
     X-Covey-Replace:
       name: X-Covey-Replace

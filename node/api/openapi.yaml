@@ -1183,6 +1183,8 @@ paths:
         - {$ref: '#/components/parameters/X-Covey-Priority'}
         - {$ref: '#/components/parameters/X-Covey-Order-Key'}
         - {$ref: '#/components/parameters/X-Covey-Replace'}
+        - {$ref: '#/components/parameters/X-Covey-Unique'}
+        - {$ref: '#/components/parameters/X-Covey-After'}
         - {$ref: '#/components/parameters/traceparent'}
       requestBody: {content: {'*/*': {schema: {}}}}
       responses:
@@ -1329,6 +1331,66 @@ paths:
         default: {$ref: '#/components/responses/Problem'}
       summary: Moves an alias back to the version that it had before
       tags: [aliases]
+  /v1/apps/{app}/functions/{name}/schedules:
+    delete:
+      description: The calls that it has submitted stay.
+      operationId: deleteSchedule
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.name'}
+        - {$ref: '#/components/parameters/schedule.key'}
+      responses:
+        "204": {description: Done.}
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Deletes the function's schedule with a key (experimental)
+      tags: [schedules]
+      x-experimental: true
+    get:
+      operationId: schedules
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/path.name'}
+        - {$ref: '#/components/parameters/marker'}
+        - {$ref: '#/components/parameters/limit'}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Schedules'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists the schedules that programs have made for a function (experimental)
+      tags: [schedules]
+      x-experimental: true
+    put:
+      description: Deploys leave it alone.
+      operationId: putSchedule
+      parameters: [{$ref: '#/components/parameters/path.app'}, {$ref: '#/components/parameters/path.name'}]
+      requestBody: {content: {application/json: {schema: {$ref: '#/components/schemas/ScheduleSpec'}}}}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Schedule'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Creates or replaces the function's schedule with a key (experimental)
+      tags: [schedules]
+      x-experimental: true
   /v1/apps/{app}/functions/{name}/submissions:
     post:
       operationId: submitInvocations
@@ -1914,6 +1976,26 @@ paths:
         default: {$ref: '#/components/responses/Problem'}
       summary: Returns an app to the versions and triggers of an earlier release
       tags: [releases]
+  /v1/apps/{app}/schedules:
+    get:
+      operationId: appSchedules
+      parameters:
+        - {$ref: '#/components/parameters/path.app'}
+        - {$ref: '#/components/parameters/marker'}
+        - {$ref: '#/components/parameters/limit'}
+      responses:
+        "200":
+          content: {application/json: {schema: {$ref: '#/components/schemas/Schedules'}}}
+          description: The result.
+        "400": {$ref: '#/components/responses/BadRequest'}
+        "401": {$ref: '#/components/responses/Unauthenticated'}
+        "403": {$ref: '#/components/responses/Denied'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Problem'}
+      summary: Lists those of all functions, without their payloads and attributes (experimental)
+      tags: [schedules]
+      x-experimental: true
   /v1/apps/{app}/secrets:
     get:
       operationId: secrets
@@ -3025,6 +3107,8 @@ paths:
         - {$ref: '#/components/parameters/X-Covey-Priority'}
         - {$ref: '#/components/parameters/X-Covey-Order-Key'}
         - {$ref: '#/components/parameters/X-Covey-Replace'}
+        - {$ref: '#/components/parameters/X-Covey-Unique'}
+        - {$ref: '#/components/parameters/X-Covey-After'}
         - {$ref: '#/components/parameters/traceparent'}
       requestBody: {content: {'*/*': {schema: {}}}}
       responses:
@@ -3590,6 +3674,11 @@ components:
       in: header
       name: X-Amz-Log-Type
       schema: {enum: [None, Tail], type: string}
+    X-Covey-After:
+      description: The asynchronous call begins when this group has no unfinished call.
+      in: header
+      name: X-Covey-After
+      schema: {type: string}
     X-Covey-Async:
       description: Stores the call to run later and returns 202 with its ID. Equivalent to the query parameter async=true.
       in: header
@@ -3665,6 +3754,11 @@ components:
       in: header
       name: X-Covey-Timeout-Ms
       schema: {minimum: 1, type: integer}
+    X-Covey-Unique:
+      description: While an asynchronous call of the function with this key waits or runs, the response names that call as a duplicate, and no other is stored.
+      in: header
+      name: X-Covey-Unique
+      schema: {type: string}
     actor:
       description: A token's id or description, a function's APP/NAME, or anonymous.
       in: query
@@ -3955,6 +4049,7 @@ components:
       in: query
       name: running
       schema: {type: boolean}
+    schedule.key: {description: The schedule's key., in: query, name: key, required: true, schema: {type: string}}
     since:
       description: An RFC 3339 time, or a duration back from now such as 10m.
       in: query
@@ -4074,7 +4169,7 @@ components:
       description: Accepted confirms that an asynchronous call is durable on a majority of voters and will run.
       properties:
         duplicate:
-          description: '`duplicate` means that an earlier call had the same idempotency key, so this one will not run. `status` is then the state of that call, unless the node could not read it.'
+          description: '`duplicate` means that an earlier call has the same idempotency key or unique key, so this one will not run. `status` is then the state of that call, unless the node could not read it.'
           type: boolean
         execution:
           description: '`execution` names the execution that a call of a durable function has started. Such a call has no status of its own.'
@@ -4083,7 +4178,7 @@ components:
           description: '`id` identifies the call. A deduplicated call gets the `id` of the original.'
           type: string
         status:
-          description: '`duplicate` means that an earlier call had the same idempotency key, so this one will not run. `status` is then the state of that call, unless the node could not read it.'
+          description: '`duplicate` means that an earlier call has the same idempotency key or unique key, so this one will not run. `status` is then the state of that call, unless the node could not read it.'
           enum: [waiting, running, succeeded, failed, cancelled]
           type: string
       required: [id]
@@ -5433,6 +5528,9 @@ components:
       description: FoundInvocation is the status of a call, with its response if that is small.
       properties:
         accepted: {format: date-time, type: string}
+        after:
+          description: '`after` is the group for whose end a delayed call waits. `next` is unknown then.'
+          type: string
         app: {type: string}
         attempts: {minimum: 0, type: integer}
         bytes:
@@ -6135,6 +6233,9 @@ components:
       description: Invocation is the status of an asynchronous call. It is retained for the function's result retention after the call finishes, by default a day.
       properties:
         accepted: {format: date-time, type: string}
+        after:
+          description: '`after` is the group for whose end a delayed call waits. `next` is unknown then.'
+          type: string
         app: {type: string}
         attempts: {minimum: 0, type: integer}
         bytes:
@@ -7341,6 +7442,107 @@ components:
           type: array
       required: [app, function, version, packages]
       type: object
+    Schedule:
+      description: Schedule is a stored ScheduleSpec.
+      properties:
+        attributes:
+          additionalProperties: {type: string}
+          description: '`attributes` is metadata for each call.'
+          type: object
+        body:
+          contentEncoding: base64
+          description: '`body` is the payload of each call, of at most 32 KiB.'
+          type: string
+        content_type:
+          description: '`content_type` is that of the payload. The default is "application/json".'
+          type: string
+        cron:
+          description: '`cron` says when to run, as for a trigger: a cron expression, rate(5 minutes) or at(2030-12-24T18:00:00).'
+          type: string
+        function: {type: string}
+        group:
+          description: '`group`, `priority`, `order_key` and `unique` are the options of each call. With `unique`, a run is skipped while the one before has not ended.'
+          type: string
+        key:
+          description: '`key` tells it from the function''s other schedules, in up to 256 bytes.'
+          type: string
+        last:
+          description: '`last` is the time of the last run, and `problem` says why that run has submitted no call.'
+          format: date-time
+          type: string
+        next:
+          description: '`next` is the time of the next run. If it has passed, that run waits for the cluster, or for room in the app''s storage.'
+          format: date-time
+          type: string
+        order_key:
+          description: '`group`, `priority`, `order_key` and `unique` are the options of each call. With `unique`, a run is skipped while the one before has not ended.'
+          type: string
+        priority:
+          description: '`group`, `priority`, `order_key` and `unique` are the options of each call. With `unique`, a run is skipped while the one before has not ended.'
+          enum: [high, normal, low]
+          type: string
+        problem:
+          description: '`last` is the time of the last run, and `problem` says why that run has submitted no call.'
+          type: string
+        qualifier:
+          description: '`qualifier` is a version number, an alias or "$LATEST"; empty means "live".'
+          type: string
+        unique:
+          description: '`group`, `priority`, `order_key` and `unique` are the options of each call. With `unique`, a run is skipped while the one before has not ended.'
+          type: string
+        zone: {description: '`zone` is a time zone such as Europe/Berlin. The default is UTC.', type: string}
+      required: [function, key, cron, next]
+      type: object
+    ScheduleSpec:
+      description: ScheduleSpec describes a schedule that a program makes. It submits a call of a function or a task at each of its times.
+      properties:
+        attributes:
+          additionalProperties: {type: string}
+          description: '`attributes` is metadata for each call.'
+          type: object
+        body:
+          contentEncoding: base64
+          description: '`body` is the payload of each call, of at most 32 KiB.'
+          type: string
+        content_type:
+          description: '`content_type` is that of the payload. The default is "application/json".'
+          type: string
+        cron:
+          description: '`cron` says when to run, as for a trigger: a cron expression, rate(5 minutes) or at(2030-12-24T18:00:00).'
+          type: string
+        group:
+          description: '`group`, `priority`, `order_key` and `unique` are the options of each call. With `unique`, a run is skipped while the one before has not ended.'
+          type: string
+        key:
+          description: '`key` tells it from the function''s other schedules, in up to 256 bytes.'
+          type: string
+        order_key:
+          description: '`group`, `priority`, `order_key` and `unique` are the options of each call. With `unique`, a run is skipped while the one before has not ended.'
+          type: string
+        priority:
+          description: '`group`, `priority`, `order_key` and `unique` are the options of each call. With `unique`, a run is skipped while the one before has not ended.'
+          enum: [high, normal, low]
+          type: string
+        qualifier:
+          description: '`qualifier` is a version number, an alias or "$LATEST"; empty means "live".'
+          type: string
+        unique:
+          description: '`group`, `priority`, `order_key` and `unique` are the options of each call. With `unique`, a run is skipped while the one before has not ended.'
+          type: string
+        zone: {description: '`zone` is a time zone such as Europe/Berlin. The default is UTC.', type: string}
+      required: [key, cron]
+      type: object
+    Schedules:
+      description: Schedules is a page of schedules, in the order of their functions and keys.
+      properties:
+        items: {items: {$ref: '#/components/schemas/Schedule'}, type: array}
+        next: {description: '`next` is the marker of the next page.', type: string}
+        total:
+          description: '`total` counts the schedules of the whole app. The list of one function omits it.'
+          minimum: 0
+          type: integer
+      required: [items]
+      type: object
     Secret:
       description: Secret describes a secret, without its value.
       properties:
@@ -7799,6 +8001,9 @@ components:
     Submission:
       description: Submission is one of Submissions.
       properties:
+        after:
+          description: '`after` names a group of the function''s app. The call begins when that group has no unfinished call, apart from those that wait for it in this way. Its handler learns how the group''s calls have ended.'
+          type: string
         attributes:
           additionalProperties: {type: string}
           description: '`attributes` is metadata for this call. It overrides that of all calls.'
@@ -7840,6 +8045,9 @@ components:
         size:
           description: '`size` replaces `body` in a request of the type application/vnd.covey.submissions. Its JSON is one line, and the payloads follow the line break unencoded, in their order.'
           type: integer
+        unique:
+          description: '`unique` is a key that only one call of the function has while it waits or runs, in any group. Another submission with that key returns this call, as a duplicate. The key is free once the call has ended or has been cancelled.'
+          type: string
       required: [id]
       type: object
     Submissions:
@@ -7868,7 +8076,7 @@ components:
       description: Submitted confirms that all Submissions are durable, except for those that it lists.
       properties:
         duplicates:
-          description: '`duplicates` has the calls that will not run, because an earlier one had their idempotency key.'
+          description: '`duplicates` has the calls that will not run, because an earlier one has their idempotency key or unique key.'
           items: {$ref: '#/components/schemas/DuplicateSubmission'}
           type: array
         executions:

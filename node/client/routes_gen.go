@@ -91,6 +91,12 @@ func (c *Client) RunSQL(ctx context.Context, app, name, database string, in wire
 	return &out, c.fetch(ctx, "POST", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/databases/"+url.PathEscape(database)+"/sql", in, &out, false)
 }
 
+// PutSchedule creates or replaces the function's schedule with a key. Deploys leave it alone.
+func (c *Client) PutSchedule(ctx context.Context, app, name string, in wire.ScheduleSpec) (*wire.Schedule, error) {
+	var out wire.Schedule
+	return &out, c.fetch(ctx, "PUT", "/v1/apps/"+url.PathEscape(app)+"/functions/"+url.PathEscape(name)+"/schedules", in, &out, true)
+}
+
 // ReportMap tells the cluster how far the map is whose calls form a group. The group's counts show the last report for a day.
 func (c *Client) ReportMap(ctx context.Context, app, group string, in wire.MapReport) error {
 	return c.fetch(ctx, "PUT", "/v1/apps/"+url.PathEscape(app)+"/groups/"+url.PathEscape(group)+"/map", in, nil, true)

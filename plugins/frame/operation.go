@@ -21,6 +21,12 @@ const (
 	// of the HTTP API's submissions, and the body may be packed as there. The node chooses the request's key
 	// and the calls' IDs if they are missing, and the reply lists the IDs as "ids", with "" for a refused call.
 	OpSubmitAll = "submit-all"
+	// OpSchedule creates or replaces a schedule of the function Target. The body and the reply are the HTTP API's JSON.
+	OpSchedule = "schedule"
+	// OpUnschedule deletes that function's schedule with OptionKey. It fails with [ErrorNotFound] if there is none.
+	OpUnschedule = "unschedule"
+	// OpListSchedules returns a page of that function's schedules, as the HTTP API's JSON. It accepts OptionAfter and OptionMax.
+	OpListSchedules = "list-schedules"
 	// OpProgress puts its body, which is JSON of up to [MaxProgress] bytes, in the status of the running call.
 	// It has no Target, and no effect in a call without a status.
 	OpProgress = "progress"
@@ -97,7 +103,9 @@ const (
 	OptionPriority = "covey-priority"
 	// OptionReplace, if "true", replaces the waiting call or message with the same OptionDedup.
 	OptionReplace = "covey-replace"
-	// OptionDuplicate is "true" if an earlier call had the same OptionDedup. OptionID is then that call's.
+	// OptionUnique makes a call a duplicate while another with this key waits or runs.
+	OptionUnique = "covey-unique"
+	// OptionDuplicate is "true" if an earlier call has the same OptionDedup or OptionUnique. OptionID is then that call's.
 	OptionDuplicate = "covey-duplicate"
 	// OptionWait is how long the operation may wait, in milliseconds. The node waits for at most 30 seconds.
 	OptionWait = "covey-wait"
@@ -121,7 +129,7 @@ const (
 	// OptionOffset and OptionLength select a byte range of an object.
 	OptionOffset = "covey-offset"
 	OptionLength = "covey-length"
-	// OptionAfter starts a listing after this key. OptionMax limits the number of
+	// OptionAfter starts a listing after this key, or a call after this group. OptionMax limits the number of
 	// items.
 	OptionAfter = "covey-after"
 	OptionMax   = "covey-max"

@@ -88,7 +88,7 @@ func newRoot(sess *session) *cobra.Command {
 	add("Develop", appless(newCommand(sess)), runCommand(sess), appless(devCommand(sess)), appless(importCommand(sess)))
 	add("Deploy", deployCommand(sess), rollbackCommand(sess), restartCommand(sess), invocationCommands{sess}.invokeCommand(), mapCommand(sess),
 		functionCommands{sess}.command(), appCommands{sess}.command(), releaseCommand(sess), aliasCommands{sess}.command(),
-		triggerCommands{sess}.command(), secretCommands{sess}.command(), domainCommands{sess}.command(), appless(runtimeCommand(sess)))
+		triggerCommands{sess}.command(), scheduleCommands{sess}.command(), secretCommands{sess}.command(), domainCommands{sess}.command(), appless(runtimeCommand(sess)))
 	add("Watch", appless(nodeCommands{sess}.statusCommand()), logsCommand(sess), functionCommands{sess}.describeCommand(),
 		invocationCommands{sess}.command(), executionCommands{sess}.command(),
 		appless(topCommand(sess)), appless(consoleCommand(sess)), appless(doctorCommand(sess)))

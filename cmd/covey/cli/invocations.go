@@ -35,6 +35,8 @@ func statusOf(in *wire.Invocation) string {
 	switch {
 	case in.Cancelling:
 		return in.Status + " (cancelling)"
+	case in.After != "":
+		return fmt.Sprintf("%s (for the group %s)", in.Status, in.After)
 	case in.WaitReason != "":
 		return in.Status + " (" + in.WaitReason + ")"
 	}

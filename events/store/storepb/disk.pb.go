@@ -77,7 +77,7 @@ func (x Garbage_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Garbage_Kind.Descriptor instead.
 func (Garbage_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{13, 0}
+	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{15, 0}
 }
 
 // State is the store-wide metadata. It is written with every batch of entries.
@@ -96,8 +96,10 @@ type State struct {
 	// The version of the file layout.
 	Format uint32 `protobuf:"varint,6,opt,name=format,proto3" json:"format,omitempty"`
 	// The latest Txn.skip_to, and the index of its entry. New sequence numbers and positions exceed it.
-	SkippedTo     uint64 `protobuf:"varint,7,opt,name=skipped_to,json=skippedTo,proto3" json:"skipped_to,omitempty"`
-	SkippedAt     uint64 `protobuf:"varint,8,opt,name=skipped_at,json=skippedAt,proto3" json:"skipped_at,omitempty"`
+	SkippedTo uint64 `protobuf:"varint,7,opt,name=skipped_to,json=skippedTo,proto3" json:"skipped_to,omitempty"`
+	SkippedAt uint64 `protobuf:"varint,8,opt,name=skipped_at,json=skippedAt,proto3" json:"skipped_at,omitempty"`
+	// The releases that are not complete yet, oldest first.
+	Releases      []*Release `protobuf:"bytes,9,rep,name=releases,proto3" json:"releases,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -188,6 +190,138 @@ func (x *State) GetSkippedAt() uint64 {
 	return 0
 }
 
+func (x *State) GetReleases() []*Release {
+	if x != nil {
+		return x.Releases
+	}
+	return nil
+}
+
+// Release lets the messages go that were held back for a group at the moment when it had no unfinished message.
+type Release struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Group uint64                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
+	// The highest Hold.ticket that it covers.
+	Until         uint64              `protobuf:"varint,2,opt,name=until,proto3" json:"until,omitempty"`
+	Counts        *eventspb.GroupInfo `protobuf:"bytes,3,opt,name=counts,proto3" json:"counts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Release) Reset() {
+	*x = Release{}
+	mi := &file_events_store_storepb_disk_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Release) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Release) ProtoMessage() {}
+
+func (x *Release) ProtoReflect() protoreflect.Message {
+	mi := &file_events_store_storepb_disk_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Release.ProtoReflect.Descriptor instead.
+func (*Release) Descriptor() ([]byte, []int) {
+	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Release) GetGroup() uint64 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
+func (x *Release) GetUntil() uint64 {
+	if x != nil {
+		return x.Until
+	}
+	return 0
+}
+
+func (x *Release) GetCounts() *eventspb.GroupInfo {
+	if x != nil {
+		return x.Counts
+	}
+	return nil
+}
+
+// Hold keeps a live message waiting for a group. Header.due_ms is in the far future meanwhile.
+type Hold struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Group uint64                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
+	// An ID, which orders the messages that wait for the group.
+	Ticket uint64 `protobuf:"varint,2,opt,name=ticket,proto3" json:"ticket,omitempty"`
+	// The Header.due_ms that the message would have otherwise.
+	DueMs         int64 `protobuf:"varint,3,opt,name=due_ms,json=dueMs,proto3" json:"due_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Hold) Reset() {
+	*x = Hold{}
+	mi := &file_events_store_storepb_disk_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Hold) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Hold) ProtoMessage() {}
+
+func (x *Hold) ProtoReflect() protoreflect.Message {
+	mi := &file_events_store_storepb_disk_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Hold.ProtoReflect.Descriptor instead.
+func (*Hold) Descriptor() ([]byte, []int) {
+	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Hold) GetGroup() uint64 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
+func (x *Hold) GetTicket() uint64 {
+	if x != nil {
+		return x.Ticket
+	}
+	return 0
+}
+
+func (x *Hold) GetDueMs() int64 {
+	if x != nil {
+		return x.DueMs
+	}
+	return 0
+}
+
 // MessageList holds a queue's live messages or its dead letters.
 type MessageList struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -204,7 +338,7 @@ type MessageList struct {
 
 func (x *MessageList) Reset() {
 	*x = MessageList{}
-	mi := &file_events_store_storepb_disk_proto_msgTypes[1]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -216,7 +350,7 @@ func (x *MessageList) String() string {
 func (*MessageList) ProtoMessage() {}
 
 func (x *MessageList) ProtoReflect() protoreflect.Message {
-	mi := &file_events_store_storepb_disk_proto_msgTypes[1]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -229,7 +363,7 @@ func (x *MessageList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MessageList.ProtoReflect.Descriptor instead.
 func (*MessageList) Descriptor() ([]byte, []int) {
-	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{1}
+	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *MessageList) GetId() uint64 {
@@ -280,7 +414,7 @@ type Queue struct {
 
 func (x *Queue) Reset() {
 	*x = Queue{}
-	mi := &file_events_store_storepb_disk_proto_msgTypes[2]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -292,7 +426,7 @@ func (x *Queue) String() string {
 func (*Queue) ProtoMessage() {}
 
 func (x *Queue) ProtoReflect() protoreflect.Message {
-	mi := &file_events_store_storepb_disk_proto_msgTypes[2]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -305,7 +439,7 @@ func (x *Queue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Queue.ProtoReflect.Descriptor instead.
 func (*Queue) Descriptor() ([]byte, []int) {
-	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{2}
+	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Queue) GetId() uint64 {
@@ -353,7 +487,7 @@ type Stream struct {
 
 func (x *Stream) Reset() {
 	*x = Stream{}
-	mi := &file_events_store_storepb_disk_proto_msgTypes[3]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -365,7 +499,7 @@ func (x *Stream) String() string {
 func (*Stream) ProtoMessage() {}
 
 func (x *Stream) ProtoReflect() protoreflect.Message {
-	mi := &file_events_store_storepb_disk_proto_msgTypes[3]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -378,7 +512,7 @@ func (x *Stream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stream.ProtoReflect.Descriptor instead.
 func (*Stream) Descriptor() ([]byte, []int) {
-	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{3}
+	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Stream) GetId() uint64 {
@@ -436,7 +570,7 @@ type Keyspace struct {
 
 func (x *Keyspace) Reset() {
 	*x = Keyspace{}
-	mi := &file_events_store_storepb_disk_proto_msgTypes[4]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -448,7 +582,7 @@ func (x *Keyspace) String() string {
 func (*Keyspace) ProtoMessage() {}
 
 func (x *Keyspace) ProtoReflect() protoreflect.Message {
-	mi := &file_events_store_storepb_disk_proto_msgTypes[4]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -461,7 +595,7 @@ func (x *Keyspace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Keyspace.ProtoReflect.Descriptor instead.
 func (*Keyspace) Descriptor() ([]byte, []int) {
-	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{4}
+	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Keyspace) GetId() uint64 {
@@ -504,7 +638,7 @@ type Owner struct {
 
 func (x *Owner) Reset() {
 	*x = Owner{}
-	mi := &file_events_store_storepb_disk_proto_msgTypes[5]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -516,7 +650,7 @@ func (x *Owner) String() string {
 func (*Owner) ProtoMessage() {}
 
 func (x *Owner) ProtoReflect() protoreflect.Message {
-	mi := &file_events_store_storepb_disk_proto_msgTypes[5]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -529,7 +663,7 @@ func (x *Owner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Owner.ProtoReflect.Descriptor instead.
 func (*Owner) Descriptor() ([]byte, []int) {
-	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{5}
+	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Owner) GetQueue() string {
@@ -571,7 +705,7 @@ type Envelope struct {
 
 func (x *Envelope) Reset() {
 	*x = Envelope{}
-	mi := &file_events_store_storepb_disk_proto_msgTypes[6]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -583,7 +717,7 @@ func (x *Envelope) String() string {
 func (*Envelope) ProtoMessage() {}
 
 func (x *Envelope) ProtoReflect() protoreflect.Message {
-	mi := &file_events_store_storepb_disk_proto_msgTypes[6]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -596,7 +730,7 @@ func (x *Envelope) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Envelope.ProtoReflect.Descriptor instead.
 func (*Envelope) Descriptor() ([]byte, []int) {
-	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{6}
+	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Envelope) GetId() string {
@@ -690,7 +824,7 @@ type Header struct {
 	// The ID of its group, or 0.
 	Group    uint64            `protobuf:"varint,17,opt,name=group,proto3" json:"group,omitempty"`
 	Priority eventspb.Priority `protobuf:"varint,18,opt,name=priority,proto3,enum=covey.events.v1.Priority" json:"priority,omitempty"`
-	// The dedup key, if it was appended with Replace.
+	// The dedup key, if it was appended with Replace, or a key that stands for Append.unique.
 	ReplaceKey string `protobuf:"bytes,19,opt,name=replace_key,json=replaceKey,proto3" json:"replace_key,omitempty"`
 	// The last Settle.waited_ms.
 	WaitedMs int64 `protobuf:"varint,20,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`
@@ -700,14 +834,16 @@ type Header struct {
 	// See Append.uncounted.
 	Uncounted bool `protobuf:"varint,32,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
 	// See Delivery.postponements.
-	Postponements uint32 `protobuf:"varint,40,opt,name=postponements,proto3" json:"postponements,omitempty"`
+	Postponements uint32          `protobuf:"varint,40,opt,name=postponements,proto3" json:"postponements,omitempty"`
+	After         *eventspb.After `protobuf:"bytes,41,opt,name=after,proto3" json:"after,omitempty"`
+	Hold          *Hold           `protobuf:"bytes,42,opt,name=hold,proto3" json:"hold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Header) Reset() {
 	*x = Header{}
-	mi := &file_events_store_storepb_disk_proto_msgTypes[7]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -719,7 +855,7 @@ func (x *Header) String() string {
 func (*Header) ProtoMessage() {}
 
 func (x *Header) ProtoReflect() protoreflect.Message {
-	mi := &file_events_store_storepb_disk_proto_msgTypes[7]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -732,7 +868,7 @@ func (x *Header) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Header.ProtoReflect.Descriptor instead.
 func (*Header) Descriptor() ([]byte, []int) {
-	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{7}
+	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Header) GetId() string {
@@ -910,6 +1046,20 @@ func (x *Header) GetPostponements() uint32 {
 	return 0
 }
 
+func (x *Header) GetAfter() *eventspb.After {
+	if x != nil {
+		return x.After
+	}
+	return nil
+}
+
+func (x *Header) GetHold() *Hold {
+	if x != nil {
+		return x.Hold
+	}
+	return nil
+}
+
 // Group counts the messages of an app that name one group.
 type Group struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -931,7 +1081,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_events_store_storepb_disk_proto_msgTypes[8]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -943,7 +1093,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_events_store_storepb_disk_proto_msgTypes[8]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -956,7 +1106,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{8}
+	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Group) GetScope() uint64 {
@@ -1022,14 +1172,16 @@ type Share struct {
 	Dead  bool                   `protobuf:"varint,2,opt,name=dead,proto3" json:"dead,omitempty"`
 	Count uint64                 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
 	// How many of those were appended with Append.uncounted.
-	Uncounted     uint64 `protobuf:"varint,4,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
+	Uncounted uint64 `protobuf:"varint,4,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
+	// How many have a Hold for this very group.
+	Held          uint64 `protobuf:"varint,5,opt,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Share) Reset() {
 	*x = Share{}
-	mi := &file_events_store_storepb_disk_proto_msgTypes[9]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1041,7 +1193,7 @@ func (x *Share) String() string {
 func (*Share) ProtoMessage() {}
 
 func (x *Share) ProtoReflect() protoreflect.Message {
-	mi := &file_events_store_storepb_disk_proto_msgTypes[9]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1054,7 +1206,7 @@ func (x *Share) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Share.ProtoReflect.Descriptor instead.
 func (*Share) Descriptor() ([]byte, []int) {
-	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{9}
+	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Share) GetList() uint64 {
@@ -1085,6 +1237,13 @@ func (x *Share) GetUncounted() uint64 {
 	return 0
 }
 
+func (x *Share) GetHeld() uint64 {
+	if x != nil {
+		return x.Held
+	}
+	return 0
+}
+
 // RefCount counts the queued messages that reference a record.
 type RefCount struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1097,7 +1256,7 @@ type RefCount struct {
 
 func (x *RefCount) Reset() {
 	*x = RefCount{}
-	mi := &file_events_store_storepb_disk_proto_msgTypes[10]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1109,7 +1268,7 @@ func (x *RefCount) String() string {
 func (*RefCount) ProtoMessage() {}
 
 func (x *RefCount) ProtoReflect() protoreflect.Message {
-	mi := &file_events_store_storepb_disk_proto_msgTypes[10]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1122,7 +1281,7 @@ func (x *RefCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefCount.ProtoReflect.Descriptor instead.
 func (*RefCount) Descriptor() ([]byte, []int) {
-	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{10}
+	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RefCount) GetCount() uint64 {
@@ -1158,7 +1317,7 @@ type Item struct {
 
 func (x *Item) Reset() {
 	*x = Item{}
-	mi := &file_events_store_storepb_disk_proto_msgTypes[11]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1170,7 +1329,7 @@ func (x *Item) String() string {
 func (*Item) ProtoMessage() {}
 
 func (x *Item) ProtoReflect() protoreflect.Message {
-	mi := &file_events_store_storepb_disk_proto_msgTypes[11]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1183,7 +1342,7 @@ func (x *Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Item.ProtoReflect.Descriptor instead.
 func (*Item) Descriptor() ([]byte, []int) {
-	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{11}
+	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Item) GetItem() *eventspb.Item {
@@ -1257,7 +1416,7 @@ type DedupEntry struct {
 
 func (x *DedupEntry) Reset() {
 	*x = DedupEntry{}
-	mi := &file_events_store_storepb_disk_proto_msgTypes[12]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1269,7 +1428,7 @@ func (x *DedupEntry) String() string {
 func (*DedupEntry) ProtoMessage() {}
 
 func (x *DedupEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_events_store_storepb_disk_proto_msgTypes[12]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1282,7 +1441,7 @@ func (x *DedupEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DedupEntry.ProtoReflect.Descriptor instead.
 func (*DedupEntry) Descriptor() ([]byte, []int) {
-	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{12}
+	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DedupEntry) GetSeq() uint64 {
@@ -1329,7 +1488,7 @@ type Garbage struct {
 
 func (x *Garbage) Reset() {
 	*x = Garbage{}
-	mi := &file_events_store_storepb_disk_proto_msgTypes[13]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1341,7 +1500,7 @@ func (x *Garbage) String() string {
 func (*Garbage) ProtoMessage() {}
 
 func (x *Garbage) ProtoReflect() protoreflect.Message {
-	mi := &file_events_store_storepb_disk_proto_msgTypes[13]
+	mi := &file_events_store_storepb_disk_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1354,7 +1513,7 @@ func (x *Garbage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Garbage.ProtoReflect.Descriptor instead.
 func (*Garbage) Descriptor() ([]byte, []int) {
-	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{13}
+	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Garbage) GetKind() Garbage_Kind {
@@ -1389,7 +1548,7 @@ var File_events_store_storepb_disk_proto protoreflect.FileDescriptor
 
 const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\n" +
-	"\x1fevents/store/storepb/disk.proto\x12\x0ecovey.store.v1\x1a\x1bevents/eventspb/model.proto\x1a\x1cevents/eventspb/object.proto\"\xdd\x01\n" +
+	"\x1fevents/store/storepb/disk.proto\x12\x0ecovey.store.v1\x1a\x1bevents/eventspb/model.proto\x1a\x1cevents/eventspb/object.proto\"\x92\x02\n" +
 	"\x05State\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\x04R\aapplied\x12\x19\n" +
 	"\bclock_ms\x18\x02 \x01(\x03R\aclockMs\x12\x1a\n" +
@@ -1400,7 +1559,16 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\n" +
 	"skipped_to\x18\a \x01(\x04R\tskippedTo\x12\x1d\n" +
 	"\n" +
-	"skipped_at\x18\b \x01(\x04R\tskippedAt\"w\n" +
+	"skipped_at\x18\b \x01(\x04R\tskippedAt\x123\n" +
+	"\breleases\x18\t \x03(\v2\x17.covey.store.v1.ReleaseR\breleases\"i\n" +
+	"\aRelease\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\x04R\x05group\x12\x14\n" +
+	"\x05until\x18\x02 \x01(\x04R\x05until\x122\n" +
+	"\x06counts\x18\x03 \x01(\v2\x1a.covey.events.v1.GroupInfoR\x06counts\"K\n" +
+	"\x04Hold\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\x04R\x05group\x12\x16\n" +
+	"\x06ticket\x18\x02 \x01(\x04R\x06ticket\x12\x15\n" +
+	"\x06due_ms\x18\x03 \x01(\x03R\x05dueMs\"w\n" +
 	"\vMessageList\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x14\n" +
@@ -1439,7 +1607,7 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\x05group\x18\n" +
 	" \x01(\tR\x05group\x125\n" +
 	"\bpriority\x18\v \x01(\x0e2\x19.covey.events.v1.PriorityR\bpriority\x12/\n" +
-	"\x06pieces\x18\xea\x03 \x03(\v2\x16.covey.events.v1.PieceR\x06pieces\"\xd7\x05\n" +
+	"\x06pieces\x18\xea\x03 \x03(\v2\x16.covey.events.v1.PieceR\x06pieces\"\xaf\x06\n" +
 	"\x06Header\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12(\n" +
@@ -1468,7 +1636,9 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\rhas_successor\x18\x1e \x01(\bR\fhasSuccessor\x12)\n" +
 	"\x04mark\x18\x1f \x01(\v2\x15.covey.events.v1.MarkR\x04mark\x12\x1c\n" +
 	"\tuncounted\x18  \x01(\bR\tuncounted\x12$\n" +
-	"\rpostponements\x18( \x01(\rR\rpostponements\"\xeb\x01\n" +
+	"\rpostponements\x18( \x01(\rR\rpostponements\x12,\n" +
+	"\x05after\x18) \x01(\v2\x16.covey.events.v1.AfterR\x05after\x12(\n" +
+	"\x04hold\x18* \x01(\v2\x14.covey.store.v1.HoldR\x04hold\"\xeb\x01\n" +
 	"\x05Group\x12\x14\n" +
 	"\x05scope\x18\x01 \x01(\x04R\x05scope\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12-\n" +
@@ -1478,12 +1648,13 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\tcancelled\x18\x06 \x01(\x04R\tcancelled\x12\x1f\n" +
 	"\vdeadline_ms\x18\a \x01(\x03R\n" +
 	"deadlineMs\x12\x14\n" +
-	"\x05items\x18\b \x01(\x04R\x05items\"c\n" +
+	"\x05items\x18\b \x01(\x04R\x05items\"w\n" +
 	"\x05Share\x12\x12\n" +
 	"\x04list\x18\x01 \x01(\x04R\x04list\x12\x12\n" +
 	"\x04dead\x18\x02 \x01(\bR\x04dead\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x1c\n" +
-	"\tuncounted\x18\x04 \x01(\x04R\tuncounted\":\n" +
+	"\tuncounted\x18\x04 \x01(\x04R\tuncounted\x12\x12\n" +
+	"\x04held\x18\x05 \x01(\x04R\x04held\":\n" +
 	"\bRefCount\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x12\x18\n" +
 	"\atrimmed\x18\x02 \x01(\bR\atrimmed\"\xf1\x01\n" +
@@ -1529,47 +1700,55 @@ func file_events_store_storepb_disk_proto_rawDescGZIP() []byte {
 }
 
 var file_events_store_storepb_disk_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_events_store_storepb_disk_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_events_store_storepb_disk_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_events_store_storepb_disk_proto_goTypes = []any{
-	(Garbage_Kind)(0),        // 0: covey.store.v1.Garbage.Kind
-	(*State)(nil),            // 1: covey.store.v1.State
-	(*MessageList)(nil),      // 2: covey.store.v1.MessageList
-	(*Queue)(nil),            // 3: covey.store.v1.Queue
-	(*Stream)(nil),           // 4: covey.store.v1.Stream
-	(*Keyspace)(nil),         // 5: covey.store.v1.Keyspace
-	(*Owner)(nil),            // 6: covey.store.v1.Owner
-	(*Envelope)(nil),         // 7: covey.store.v1.Envelope
-	(*Header)(nil),           // 8: covey.store.v1.Header
-	(*Group)(nil),            // 9: covey.store.v1.Group
-	(*Share)(nil),            // 10: covey.store.v1.Share
-	(*RefCount)(nil),         // 11: covey.store.v1.RefCount
-	(*Item)(nil),             // 12: covey.store.v1.Item
-	(*DedupEntry)(nil),       // 13: covey.store.v1.DedupEntry
-	(*Garbage)(nil),          // 14: covey.store.v1.Garbage
-	(eventspb.Priority)(0),   // 15: covey.events.v1.Priority
-	(*eventspb.Piece)(nil),   // 16: covey.events.v1.Piece
-	(*eventspb.Mark)(nil),    // 17: covey.events.v1.Mark
-	(*eventspb.Item)(nil),    // 18: covey.events.v1.Item
-	(*eventspb.Timer)(nil),   // 19: covey.events.v1.Timer
-	(*eventspb.Receipt)(nil), // 20: covey.events.v1.Receipt
+	(Garbage_Kind)(0),          // 0: covey.store.v1.Garbage.Kind
+	(*State)(nil),              // 1: covey.store.v1.State
+	(*Release)(nil),            // 2: covey.store.v1.Release
+	(*Hold)(nil),               // 3: covey.store.v1.Hold
+	(*MessageList)(nil),        // 4: covey.store.v1.MessageList
+	(*Queue)(nil),              // 5: covey.store.v1.Queue
+	(*Stream)(nil),             // 6: covey.store.v1.Stream
+	(*Keyspace)(nil),           // 7: covey.store.v1.Keyspace
+	(*Owner)(nil),              // 8: covey.store.v1.Owner
+	(*Envelope)(nil),           // 9: covey.store.v1.Envelope
+	(*Header)(nil),             // 10: covey.store.v1.Header
+	(*Group)(nil),              // 11: covey.store.v1.Group
+	(*Share)(nil),              // 12: covey.store.v1.Share
+	(*RefCount)(nil),           // 13: covey.store.v1.RefCount
+	(*Item)(nil),               // 14: covey.store.v1.Item
+	(*DedupEntry)(nil),         // 15: covey.store.v1.DedupEntry
+	(*Garbage)(nil),            // 16: covey.store.v1.Garbage
+	(*eventspb.GroupInfo)(nil), // 17: covey.events.v1.GroupInfo
+	(eventspb.Priority)(0),     // 18: covey.events.v1.Priority
+	(*eventspb.Piece)(nil),     // 19: covey.events.v1.Piece
+	(*eventspb.Mark)(nil),      // 20: covey.events.v1.Mark
+	(*eventspb.After)(nil),     // 21: covey.events.v1.After
+	(*eventspb.Item)(nil),      // 22: covey.events.v1.Item
+	(*eventspb.Timer)(nil),     // 23: covey.events.v1.Timer
+	(*eventspb.Receipt)(nil),   // 24: covey.events.v1.Receipt
 }
 var file_events_store_storepb_disk_proto_depIdxs = []int32{
-	2,  // 0: covey.store.v1.Queue.waiting:type_name -> covey.store.v1.MessageList
-	2,  // 1: covey.store.v1.Queue.dead:type_name -> covey.store.v1.MessageList
-	15, // 2: covey.store.v1.Envelope.priority:type_name -> covey.events.v1.Priority
-	16, // 3: covey.store.v1.Envelope.pieces:type_name -> covey.events.v1.Piece
-	15, // 4: covey.store.v1.Header.priority:type_name -> covey.events.v1.Priority
-	17, // 5: covey.store.v1.Header.mark:type_name -> covey.events.v1.Mark
-	10, // 6: covey.store.v1.Group.shares:type_name -> covey.store.v1.Share
-	18, // 7: covey.store.v1.Item.item:type_name -> covey.events.v1.Item
-	19, // 8: covey.store.v1.Item.timer:type_name -> covey.events.v1.Timer
-	20, // 9: covey.store.v1.DedupEntry.receipts:type_name -> covey.events.v1.Receipt
-	0,  // 10: covey.store.v1.Garbage.kind:type_name -> covey.store.v1.Garbage.Kind
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	2,  // 0: covey.store.v1.State.releases:type_name -> covey.store.v1.Release
+	17, // 1: covey.store.v1.Release.counts:type_name -> covey.events.v1.GroupInfo
+	4,  // 2: covey.store.v1.Queue.waiting:type_name -> covey.store.v1.MessageList
+	4,  // 3: covey.store.v1.Queue.dead:type_name -> covey.store.v1.MessageList
+	18, // 4: covey.store.v1.Envelope.priority:type_name -> covey.events.v1.Priority
+	19, // 5: covey.store.v1.Envelope.pieces:type_name -> covey.events.v1.Piece
+	18, // 6: covey.store.v1.Header.priority:type_name -> covey.events.v1.Priority
+	20, // 7: covey.store.v1.Header.mark:type_name -> covey.events.v1.Mark
+	21, // 8: covey.store.v1.Header.after:type_name -> covey.events.v1.After
+	3,  // 9: covey.store.v1.Header.hold:type_name -> covey.store.v1.Hold
+	12, // 10: covey.store.v1.Group.shares:type_name -> covey.store.v1.Share
+	22, // 11: covey.store.v1.Item.item:type_name -> covey.events.v1.Item
+	23, // 12: covey.store.v1.Item.timer:type_name -> covey.events.v1.Timer
+	24, // 13: covey.store.v1.DedupEntry.receipts:type_name -> covey.events.v1.Receipt
+	0,  // 14: covey.store.v1.Garbage.kind:type_name -> covey.store.v1.Garbage.Kind
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_events_store_storepb_disk_proto_init() }
@@ -1583,7 +1762,7 @@ func file_events_store_storepb_disk_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_events_store_storepb_disk_proto_rawDesc), len(file_events_store_storepb_disk_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   14,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -122,7 +122,7 @@ func isOption(name string) bool {
 	case frame.OptionTrace, frame.OptionKey, frame.OptionDedup, frame.OptionDelay, frame.OptionRevision, frame.OptionTTL,
 		frame.OptionOffset, frame.OptionLength, frame.OptionAfter, frame.OptionMax, frame.OptionUpload, frame.OptionPart,
 		frame.OptionGroup, frame.OptionNoGroup, frame.OptionPriority, frame.OptionReplace, frame.OptionWait, frame.OptionApp,
-		frame.OptionStrict:
+		frame.OptionStrict, frame.OptionUnique:
 		return true
 	}
 	return false
@@ -170,6 +170,10 @@ var operations = map[string]operation{
 	frame.OpList:      {[]string{"table", "bucket"}, permission.Scan, (*Server).item},
 	frame.OpUpload:    {[]string{"bucket"}, permission.Put, (*Server).item},
 	frame.OpAbort:     {[]string{"bucket"}, permission.Put, (*Server).item},
+
+	frame.OpSchedule:      {[]string{"function"}, permission.Invoke, (*Server).schedule},
+	frame.OpUnschedule:    {[]string{"function"}, permission.Invoke, (*Server).unschedule},
+	frame.OpListSchedules: {[]string{"function"}, permission.Invoke, (*Server).listSchedules},
 }
 
 // route parses the target, which is KIND/NAME[@APP][/KEY] or a function's NAME[@APP][:QUALIFIER],

@@ -22,6 +22,8 @@ func (r *request) callOptions() (o wire.CallOptions, err error) {
 	o.Priority = r.options[frame.OptionPriority]
 	o.OrderKey = r.options[frame.OptionKey]
 	o.Dedup = r.options[frame.OptionDedup]
+	o.Unique = r.options[frame.OptionUnique]
+	o.After = r.options[frame.OptionAfter]
 	if o.DelayMS, err = r.number(frame.OptionDelay, 0); err != nil {
 		return o, err
 	}

@@ -24,6 +24,8 @@ func FromHeaders(r *http.Request) (o wire.CallOptions, err error) {
 	o.Priority = rest.Header(r, wire.HeaderPriority)
 	o.OrderKey = rest.Header(r, wire.HeaderOrderKey)
 	o.Dedup = rest.Header(r, wire.HeaderIdempotencyKey)
+	o.Unique = rest.Header(r, wire.HeaderUnique)
+	o.After = rest.Header(r, wire.HeaderAfter)
 	if text := rest.Header(r, wire.HeaderDelay); text != "" {
 		if o.DelayMS, err = strconv.ParseInt(text, 10, 64); err != nil {
 			return o, invalid("%s must be a number of milliseconds, up to 366 days", wire.HeaderDelay)
@@ -65,7 +67,9 @@ func Flag(name, value string) (bool, error) {
 
 // RefuseOptions returns an error if the request for a synchronous call has a header that only an asynchronous one can honor.
 func RefuseOptions(r *http.Request) error {
-	for _, name := range [...]string{wire.HeaderOutput, wire.HeaderDelay, wire.HeaderGroup, wire.HeaderPriority, wire.HeaderOrderKey, wire.HeaderReplace} {
+	for _, name := range [...]string{
+		wire.HeaderOutput, wire.HeaderDelay, wire.HeaderGroup, wire.HeaderPriority, wire.HeaderOrderKey, wire.HeaderReplace, wire.HeaderUnique, wire.HeaderAfter,
+	} {
 		if rest.Header(r, name) != "" {
 			return invalid("%s needs an asynchronous call", name)
 		}
@@ -85,6 +89,8 @@ func apply(call *dispatch.Submission, o wire.CallOptions) error {
 	call.OrderKey = o.OrderKey
 	call.Dedup = o.Dedup
 	call.Replace = o.Replace
+	call.Unique = o.Unique
+	call.After = o.After
 	call.Delay = time.Duration(o.DelayMS) * time.Millisecond
 	return nil
 }
@@ -93,6 +99,9 @@ func apply(call *dispatch.Submission, o wire.CallOptions) error {
 func ApplyToEvent(e *publish.Event, o wire.CallOptions) error {
 	if err := o.Validate(); err != nil {
 		return invalid("%v", err)
+	}
+	if o.Unique+o.After != "" {
+		return invalid("unique and after are options of a call, and not of a message")
 	}
 	if o.Group != "" || o.NoGroup {
 		e.Group = o.Group

@@ -30,6 +30,9 @@ type Calls interface {
 	CancelAll(ctx context.Context, app string, sel async.Selector) (int, error)
 	RedriveAll(ctx context.Context, app string, sel async.Selector) (int, error)
 	DeleteAll(ctx context.Context, app string, sel async.Selector) (int, error)
+	PutSchedule(ctx context.Context, s async.Schedule) error
+	DeleteSchedule(ctx context.Context, app, function, key string) error
+	Schedules(ctx context.Context, app, function, marker string, limit int) (async.SchedulePage, error)
 }
 
 // One submits a single call, as a batch of one. Afterwards its RequestID is that of the call which will run.

@@ -24,6 +24,7 @@ func Status(app state.AppName, s *async.Status) wire.Invocation {
 		HTTPStatus: s.HTTPStatus, ContentType: s.ContentType, Bytes: s.Bytes, Error: s.Error, Job: s.Job, ExitCode: s.ExitCode,
 		InputSHA256: s.Input, Dropped: s.Dropped, Final: s.Final, Name: s.Name, Output: output, StartedExecution: s.StartedExecution,
 		Group: s.Group, Priority: s.Priority, OrderKey: s.OrderKey, Progress: s.Progress, ReplacedBy: s.ReplacedBy, WaitReason: waitReason, Cancelling: s.Cancelling,
+		After: s.After,
 	}
 }
 

@@ -28,7 +28,7 @@ type encoded struct {
 // size returns about what the call takes in a request's transaction.
 func (e *encoded) size() int {
 	const fields = 512
-	return fields + len(e.input) + len(e.key) + len(e.async.Key) + len(e.async.OrderKey) + len(e.async.Group)
+	return fields + len(e.input) + len(e.key) + len(e.async.Key) + len(e.async.OrderKey) + len(e.async.Group) + len(e.async.Unique) + len(e.async.After)
 }
 
 // SubmitAll is like Submit for many calls, which it stores in their order and with few requests. opts apply to all calls,

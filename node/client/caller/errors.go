@@ -36,6 +36,7 @@ var (
 	errNoID    = errors.New("the ID is empty; a durable function has an execution instead, see `covey execution`")
 	errNoKey   = fmt.Errorf("%w: the key is empty", ErrInvalid)
 	errRetryID = fmt.Errorf("%w: WithRetryID takes the ID of an UnconfirmedError, and applies only to Submit", ErrInvalid)
+	errOfCalls = fmt.Errorf("%w: WithUnique and WithAfter apply to a call, and not to a message", ErrInvalid)
 	errDelay   = fmt.Errorf("%w: only a queue delays its messages", ErrInvalid)
 )
 

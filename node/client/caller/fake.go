@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
+	"maps"
 	"slices"
 	"strconv"
 	"sync"
@@ -13,7 +15,8 @@ import (
 )
 
 // Fake returns a function for tests, which runs handler instead of calling a cluster. Submit runs it before it returns, without
-// retries. A delayed call runs only in Wait, and then at once. To test failures, return an [*Error] or one of this
+// retries. A call with [WithDelay] or [WithAfter] runs only in Wait, and then at once. A schedule is stored, and never runs.
+// To test failures, return an [*Error] or one of this
 // package's errors. Any other, except for a context's, becomes an *Error of the type "Error". It refuses the options that a cluster would, and
 // [Submitted] shows the others.
 func Fake[In, Out any](handler func(context.Context, In) (Out, error)) *Function[In, Out] {
@@ -33,7 +36,7 @@ func Fake[In, Out any](handler func(context.Context, In) (Out, error)) *Function
 		}
 		return output{}, err
 	}
-	return &Function[In, Out]{"fake", &fake{run: run, calls: map[string]*fakeCall{}, dedups: map[string]string{}}}
+	return &Function[In, Out]{"fake", &fake{run: run, calls: map[string]*fakeCall{}, dedups: map[string]string{}, stored: map[string]wire.Schedule{}}}
 }
 
 // FakeCall is a call that was submitted to a [Fake].
@@ -42,6 +45,7 @@ type FakeCall[In any] struct {
 	Input In
 	// Key is that of [WithRoutingKey], and Dedup that of [WithDedup].
 	Key, OrderKey, Dedup, Group string
+	Unique, After               string
 	Priority                    Priority
 	Delay                       time.Duration
 	Replace                     bool
@@ -59,6 +63,7 @@ func Submitted[In, Out any](f *Function[In, Out]) (all []FakeCall[In]) {
 		input, _ := decode[In](output{call.input, call.contentType}, nil) // it was encoded from an In
 		all = append(all, FakeCall[In]{
 			ID: id, Input: input, Key: call.key, OrderKey: o.OrderKey, Dedup: o.Key, Group: o.Group, Priority: Priority(o.Priority), Delay: o.Delay, Replace: o.Replace,
+			Unique: o.Unique, After: o.After,
 		})
 	}
 	return all
@@ -68,8 +73,9 @@ type fake struct {
 	run func(context.Context, encoded) (output, error)
 
 	mu     sync.Mutex
-	calls  map[string]*fakeCall // guarded by mu; by ID
-	dedups map[string]string    // guarded by mu; the ID of the last call that was stored with each
+	calls  map[string]*fakeCall     // guarded by mu; by ID
+	dedups map[string]string        // guarded by mu; the ID of the last call that was stored with each
+	stored map[string]wire.Schedule // guarded by mu; by key
 }
 
 type fakeCall struct {
@@ -78,6 +84,14 @@ type fakeCall struct {
 	cancelling         bool   // guarded by fake.mu
 	// result runs the handler at most once, and not after a cancellation.
 	result func() (output, error)
+}
+
+func (c *fakeCall) delayed() bool { return c.async.Delay > 0 || c.async.After != "" }
+
+// holds reports whether a call has a unique key, which may be empty. fake.mu must be held.
+func (c *fakeCall) holds(unique string) bool {
+	live := c.status == wire.InvocationWaiting || c.status == wire.InvocationRunning && !c.cancelling
+	return live && unique != "" && c.async.Unique == unique
 }
 
 func (f *fake) invoke(ctx context.Context, input []byte, o options) (output, error) {
@@ -94,7 +108,7 @@ func (f *fake) submit(ctx context.Context, input []byte, o options) (Receipt, er
 		return f.end(call, out, err)
 	})
 	receipt := f.store(call)
-	if !receipt.Duplicate && o.async.Delay == 0 {
+	if !receipt.Duplicate && !call.delayed() {
 		_, _ = call.result() // Wait returns it
 	}
 	return receipt, nil
@@ -119,6 +133,11 @@ func (f *fake) store(call *fakeCall) Receipt {
 		earlier.status = wire.InvocationCancelled
 		earlier.replacedBy = id
 	}
+	for id, earlier := range f.calls {
+		if earlier.holds(call.async.Unique) {
+			return Receipt{ID: id, Duplicate: true, Status: earlier.status}
+		}
+	}
 	f.calls[id] = call
 	f.dedups[dedup] = id
 	return Receipt{ID: id}
@@ -132,8 +151,9 @@ func (f *fake) status(_ context.Context, id string) (*CallStatus, error) {
 		return nil, ErrNotFound
 	}
 	status := &CallStatus{ID: id, Status: call.status, ReplacedBy: call.replacedBy, Group: call.async.Group, OrderKey: call.async.OrderKey, Cancelling: call.cancelling}
-	if call.status == wire.InvocationWaiting && call.async.Delay > 0 {
+	if call.status == wire.InvocationWaiting && call.delayed() {
 		status.WaitReason = wire.WaitDelayed
+		status.After = call.async.After
 	}
 	if call.async.Priority != wire.PriorityNormal {
 		status.Priority = call.async.Priority
@@ -195,4 +215,31 @@ func (f *fake) end(call *fakeCall, out output, err error) (output, error) {
 	}
 	call.status = wire.InvocationSucceeded
 	return out, nil
+}
+
+func (f *fake) schedule(_ context.Context, spec wire.ScheduleSpec) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.stored[spec.Key] = wire.Schedule{ScheduleSpec: spec}
+	return nil
+}
+
+func (f *fake) unschedule(_ context.Context, key string) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if _, found := f.stored[key]; !found {
+		return ErrNotFound
+	}
+	delete(f.stored, key)
+	return nil
+}
+
+func (f *fake) schedules(context.Context) iter.Seq2[*wire.Schedules, error] {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	page := new(wire.Schedules)
+	for _, key := range slices.Sorted(maps.Keys(f.stored)) {
+		page.Items = append(page.Items, f.stored[key])
+	}
+	return func(yield func(*wire.Schedules, error) bool) { yield(page, nil) }
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"iter"
 
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -28,6 +29,9 @@ type backend interface {
 	status(ctx context.Context, id string) (*CallStatus, error)
 	wait(ctx context.Context, id string) (output, error)
 	cancel(ctx context.Context, id string) error
+	schedule(ctx context.Context, spec wire.ScheduleSpec) error
+	unschedule(ctx context.Context, key string) error
+	schedules(ctx context.Context) iter.Seq2[*wire.Schedules, error]
 }
 
 // output is what a function has returned.
@@ -40,7 +44,7 @@ type output struct {
 type Receipt struct {
 	// ID names the call for Wait and Cancel, also in another process.
 	ID string
-	// Duplicate means that an earlier call had the same [WithDedup], so this one will not run. ID is then that
+	// Duplicate means that an earlier call has the same [WithDedup] or [WithUnique], so this one will not run. ID is then that
 	// call's, and Status is "waiting", "running", "succeeded", "failed" or "cancelled", or "" if that was not read.
 	Duplicate bool
 	Status    string
@@ -135,12 +139,16 @@ func decode[T any](out output, err error) (value T, _ error) {
 	if err != nil {
 		return value, err
 	}
-	if raw, ok := any(&value).(*Raw); ok {
-		*raw = out.body
-		return value, nil
-	}
-	if err := decodeValue(out.body, cmp.Or(out.contentType, typeBytes), &value); err != nil {
+	if err := decodeOutput(out, &value); err != nil {
 		return value, fmt.Errorf("the function has run, but its output is no %T: %w", value, err)
 	}
 	return value, nil
+}
+
+func decodeOutput(out output, to any) error {
+	if raw, ok := to.(*Raw); ok {
+		*raw = out.body
+		return nil
+	}
+	return decodeValue(out.body, cmp.Or(out.contentType, typeBytes), to)
 }

@@ -85,6 +85,13 @@ func WithRoutingKey(key string) Option { return func(o *options) { o.key = key }
 // WithOrderKey makes the submitted calls or messages with the same key run one at a time, in order.
 func WithOrderKey(key string) Option { return func(o *options) { o.async.OrderKey = key } }
 
+// WithUnique makes a submission return the function's call with the same key, while that waits or runs.
+// Its [Receipt] is then a duplicate. The key is free once that call has ended or has been cancelled.
+func WithUnique(key string) Option { return func(o *options) { o.async.Unique = key } }
+
+// WithAfter makes a submitted call begin when a group has no unfinished call. Its handler learns how those have ended.
+func WithAfter(group string) Option { return func(o *options) { o.async.After = group } }
+
 // WithGroup says whose work a submitted call or a message is, such as a customer's. The groups of a queue take turns.
 func WithGroup(name string) Option { return func(o *options) { o.async.Group = name } }
 

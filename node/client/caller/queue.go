@@ -36,6 +36,9 @@ func (s *Source[T]) Send(ctx context.Context, value T, opts ...Option) (id strin
 		return "", wrap("send to", s.name, err)
 	}
 	given := o.async.CallOptions()
+	if given.Unique+given.After != "" {
+		return "", wrap("send to", s.name, errOfCalls)
+	}
 	message := wire.Publication{Dedup: given.Dedup, Replace: given.Replace, Event: wire.Event{
 		Key: cmp.Or(given.OrderKey, o.key), Group: given.Group, Priority: given.Priority, ContentType: o.contentType,
 	}}

@@ -37,10 +37,12 @@ const (
 	HeaderAsync = "X-Covey-Async"
 	// HeaderDelay postpones an asynchronous call by so many milliseconds; see [CallOptions.DelayMS].
 	HeaderDelay = "X-Covey-Delay-Ms"
-	// HeaderGroup, HeaderPriority and HeaderOrderKey are the [CallOptions] of those names, in UTF-8 and unescaped.
+	// HeaderGroup, HeaderPriority, HeaderOrderKey, HeaderUnique and HeaderAfter are the [CallOptions] of those names, in UTF-8 and unescaped.
 	HeaderGroup    = "X-Covey-Group"
 	HeaderPriority = "X-Covey-Priority"
 	HeaderOrderKey = "X-Covey-Order-Key"
+	HeaderUnique   = "X-Covey-Unique"
+	HeaderAfter    = "X-Covey-After"
 	// HeaderReplace, set to "true", is [CallOptions.Replace].
 	HeaderReplace = "X-Covey-Replace"
 	// HeaderOnce, set to "true", gives a queued asynchronous call one attempt, which must begin

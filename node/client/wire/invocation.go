@@ -12,7 +12,7 @@ type Accepted struct {
 	ID string `json:"id"`
 	// Execution names the execution that a call of a durable function has started. Such a call has no status of its own.
 	Execution string `json:"execution,omitempty"`
-	// Duplicate means that an earlier call had the same idempotency key, so this one will not run.
+	// Duplicate means that an earlier call has the same idempotency key or unique key, so this one will not run.
 	// Status is then the state of that call, unless the node could not read it.
 	Duplicate bool   `json:"duplicate,omitempty"`
 	Status    string `json:"status,omitempty" enum:"waiting,running,succeeded,failed,cancelled"`
@@ -45,6 +45,8 @@ type Invocation struct {
 	Attempts uint32 `json:"attempts"`
 	// WaitReason says why a waiting call is not due yet: its sender has delayed it, or its last attempt has failed.
 	WaitReason string `json:"wait_reason,omitempty" enum:"delayed,retrying"`
+	// After is the group for whose end a delayed call waits. Next is unknown then.
+	After string `json:"after,omitempty"`
 	// Cancelling means that the call has been cancelled, and ends as "cancelled" once its handler has stopped.
 	Cancelling bool `json:"cancelling,omitempty"`
 	// Group, Priority and OrderKey are the call's options. The priority "normal" is omitted.

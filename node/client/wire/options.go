@@ -18,7 +18,7 @@ const (
 
 // The limits of [CallOptions].
 const (
-	// MaxGroup and MaxKey are in bytes. MaxKey applies to ordering keys and idempotency keys.
+	// MaxGroup and MaxKey are in bytes. MaxKey applies to ordering keys, idempotency keys and unique keys.
 	MaxGroup = 256
 	MaxKey   = 4096
 	MaxDelay = 366 * 24 * time.Hour
@@ -40,6 +40,12 @@ type CallOptions struct {
 	// Replace makes the call take the place of the earlier one with its Dedup. If that is running, it gets no further
 	// attempt, and this call begins when it has ended.
 	Replace bool `json:"replace,omitempty"`
+	// Unique is a key that only one call of the function has while it waits or runs, in any group. Another submission with
+	// that key returns this call, as a duplicate. The key is free once the call has ended or has been cancelled.
+	Unique string `json:"unique,omitempty"`
+	// After names a group of the function's app. The call begins when that group has no unfinished call, apart from those
+	// that wait for it in this way. Its handler learns how the group's calls have ended.
+	After string `json:"after,omitempty"`
 	// DelayMS postpones the call, by up to 366 days, or seven if it names a version by number.
 	DelayMS int64 `json:"delay_ms,omitempty"`
 }
@@ -61,14 +67,19 @@ func CallOptionNames() map[string]CallOptionName {
 		"OrderKey": {HeaderOrderKey, "key"},
 		"Dedup":    {HeaderIdempotencyKey, "dedup"},
 		"Replace":  {HeaderReplace, "replace"},
+		"Unique":   {HeaderUnique, "unique"},
+		"After":    {HeaderAfter, "after"},
 		"DelayMS":  {HeaderDelay, "delay"},
 	}
 }
 
 // Validate returns why a cluster would refuse the options, or nil.
 func (o *CallOptions) Validate() error {
-	if o.Group != "" {
-		if err := CheckGroup(o.Group); err != nil {
+	for _, group := range [...]string{o.Group, o.After} {
+		if group == "" {
+			continue
+		}
+		if err := CheckGroup(group); err != nil {
 			return err
 		}
 	}
@@ -85,6 +96,12 @@ func (o *CallOptions) Validate() error {
 	}
 	if err := checkText("the idempotency key", o.Dedup, MaxKey); err != nil {
 		return err
+	}
+	if err := checkText("the unique key", o.Unique, MaxKey); err != nil {
+		return err
+	}
+	if o.Replace && o.Unique != "" {
+		return errors.New("a call cannot have both replace and unique: the first keeps the newer call, and the second keeps the older")
 	}
 	if o.Replace && o.Dedup == "" {
 		return errors.New("replace needs an idempotency key, which says what to replace")

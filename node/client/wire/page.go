@@ -69,6 +69,12 @@ func (p *Invocations) Len() int { return len(p.Items) }
 // Cursor returns Next.
 func (p *Invocations) Cursor() string { return p.Next }
 
+// Len returns the number of schedules.
+func (p *Schedules) Len() int { return len(p.Items) }
+
+// Cursor returns Next.
+func (p *Schedules) Cursor() string { return p.Next }
+
 // Len returns the number of calls.
 func (p *Requests) Len() int { return len(p.Items) }
 

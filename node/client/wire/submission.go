@@ -63,7 +63,7 @@ type ObjectRef struct {
 type Submitted struct {
 	// Refused has the calls that are at fault themselves, such as one whose payload does not match the function's schema.
 	Refused []RefusedSubmission `json:"refused,omitempty"`
-	// Duplicates has the calls that will not run, because an earlier one had their idempotency key.
+	// Duplicates has the calls that will not run, because an earlier one has their idempotency key or unique key.
 	Duplicates []DuplicateSubmission `json:"duplicates,omitempty"`
 	// Executions names the execution that each call of a durable function has started, by the call's ID. Such a call has no status of its own.
 	Executions map[string]string `json:"executions,omitempty"`

@@ -217,6 +217,8 @@ func (d *callData) page(r *request, noun string) *page {
 		p.Title, p.Tone = fmt.Sprintf("%s failed after %s.", subject, plural(d.AllAttempts(), "attempt")), "bad"
 	case d.WaitReason == wire.WaitRetrying:
 		p.Title, p.Tone = fmt.Sprintf("%s is waiting for a retry after %s.", subject, plural(d.AllAttempts(), "attempt")), "warn"
+	case d.Call.V.After != "":
+		p.Title = fmt.Sprintf("%s is waiting for the group “%s” to finish.", subject, visible(d.Call.V.After))
 	case d.WaitReason == wire.WaitDelayed:
 		p.Title = subject + " is waiting, because its sender has delayed it."
 	case d.Cancelling:

@@ -81,7 +81,7 @@ func New(cfg Config) *Console {
 		"GET executions/{app}/{name}": executions, "GET executions/{app}/{name}/{execution}": execution,
 		"GET tables": tables, "GET tables/{app}/{name}": table, "GET tables/{app}/{name}/item": item, "GET tables/{app}/{name}/download": downloadItem,
 		"GET buckets": buckets, "GET buckets/{app}/{name}": bucket, "GET buckets/{app}/{name}/object": object, "GET buckets/{app}/{name}/download": downloadObject,
-		"GET domains": domains, "GET secrets": secretNames,
+		"GET schedules": schedules, "GET domains": domains, "GET secrets": secretNames,
 		"GET releases": releases, "GET nodes": nodes, "GET activity": activity, "GET usage": usage, "GET actions/{action}": confirm, "POST actions/{action}": confirm,
 	} {
 		mux.Handle(strings.Replace(pattern, " ", " "+Prefix, 1), c.signedIn(page))

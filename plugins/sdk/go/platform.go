@@ -151,7 +151,7 @@ func Submit(ctx context.Context, name string, payload any, options ...EventOptio
 // Receipt confirms a submitted call.
 type Receipt struct {
 	ID string
-	// Duplicate means that an earlier call had the same [WithDedup], so this one will not run. ID is then that call's.
+	// Duplicate means that an earlier call has the same [WithDedup] or [WithUnique], so this one will not run. ID is then that call's.
 	Duplicate bool
 }
 

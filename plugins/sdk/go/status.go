@@ -32,6 +32,8 @@ type CallStatus struct {
 	Attempts int    `json:"attempts"`
 	// WaitReason is "delayed" or "retrying" while a waiting call is not due.
 	WaitReason string `json:"wait_reason,omitempty"`
+	// After is the group for whose end a delayed call waits.
+	After string `json:"after,omitempty"`
 	// Cancelling means that the running call has been cancelled, and ends as "cancelled" once its handler has stopped.
 	Cancelling bool `json:"cancelling,omitempty"`
 	// Group, Priority and Key are the call's options. Priority is empty if it is Normal.

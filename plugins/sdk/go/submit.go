@@ -41,6 +41,21 @@ func WithPriority(p Priority) EventOption { return WithAttribute(frame.OptionPri
 // If none waits, it is added. Together with [WithDelay], that is a debounce.
 func WithReplace() EventOption { return WithAttribute(frame.OptionReplace, "true") }
 
+// WithUnique makes a submission return the function's call with the same key, while that waits or runs.
+// Its [Receipt] is then a duplicate. The key is free once that call has ended or has been cancelled.
+func WithUnique(key string) EventOption { return WithAttribute(frame.OptionUnique, key) }
+
+// WithAfter makes a submitted call begin when a group has no unfinished call. Its handler gets the counts from [After].
+func WithAfter(group string) EventOption { return WithAttribute(frame.OptionAfter, group) }
+
+// Ended says how the calls of a group had ended, at the moment when none was left unfinished.
+type Ended = frame.After
+
+// After returns how the group has ended for which the running call has waited. It reports false unless the call was submitted with [WithAfter].
+func After(ctx context.Context) (Ended, bool) {
+	return frame.ParseAfter(FromContext(ctx).Attributes[frame.AttributeAfter])
+}
+
 // Submission is one of the calls of [SubmitAll].
 type Submission struct {
 	Payload any
@@ -97,7 +112,7 @@ func (b *bulk) add(ctx context.Context, payload any, options []EventOption) erro
 	call.Body = body
 	call.ContentType = contentType
 	const fields = 256
-	size := fields + len(body) + len(call.Group) + len(call.OrderKey) + len(call.Dedup)
+	size := fields + len(body) + len(call.Group) + len(call.OrderKey) + len(call.Dedup) + len(call.Unique) + len(call.After)
 	alone := !fits || contentType == "" || len(body) > calls.MaxBody // together, no content type would mean JSON
 	if alone || len(b.calls) == calls.MaxCalls || b.bytes+size > calls.MaxBytes {
 		if err := b.flush(ctx); err != nil {

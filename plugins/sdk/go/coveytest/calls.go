@@ -20,15 +20,21 @@ import (
 // checkOptions returns the error with which a node would refuse an event's options, or nil.
 func checkOptions(o calls.Options, target, qualifier string) error {
 	numbered := qualifier != "" && strings.Trim(qualifier, "0123456789") == ""
-	group := o.Group
-	badText := !utf8.ValidString(group) || strings.ContainsFunc(group, unicode.IsControl) || strings.Trim(group, " ") != group
+	for _, group := range []string{o.Group, o.After} {
+		badText := !utf8.ValidString(group) || strings.ContainsFunc(group, unicode.IsControl) || strings.Trim(group, " ") != group
+		if badText || len(group) > calls.MaxGroup || slices.Contains([]string{".", ".."}, group) {
+			return failure(frame.ErrorInvalid, "%.80q is not the name of a group", group)
+		}
+	}
 	queued := strings.HasPrefix(target, "queue/") || strings.HasPrefix(target, "function/")
 	switch {
-	case badText, len(group) > calls.MaxGroup, group == ".", group == "..":
-		return failure(frame.ErrorInvalid, "%.80q is not the name of a group", group)
-	case !slices.Contains([]covey.Priority{"", covey.High, covey.Low}, covey.Priority(o.Priority)):
+	case o.Unique+o.After != "" && !strings.HasPrefix(target, "function/"):
+		return failure(frame.ErrorInvalid, "unique and after are options of a call, and not of a message")
+	case o.Replace && o.Unique != "":
+		return failure(frame.ErrorInvalid, "a call cannot have both replace and unique")
+	case !slices.Contains([]covey.Priority{"", covey.Normal, covey.High, covey.Low}, covey.Priority(o.Priority)):
 		return failure(frame.ErrorInvalid, "the priority must be high, normal or low, not %.40q", o.Priority)
-	case max(len(o.OrderKey), len(o.Dedup)) > calls.MaxKey:
+	case max(len(o.OrderKey), len(o.Dedup), len(o.Unique)) > calls.MaxKey:
 		return failure(frame.ErrorInvalid, "a key may have %d bytes", calls.MaxKey)
 	case o.Replace && o.Dedup == "":
 		return failure(frame.ErrorInvalid, "replace needs an idempotency key, which says what to replace")
@@ -36,7 +42,7 @@ func checkOptions(o calls.Options, target, qualifier string) error {
 		return failure(frame.ErrorInvalid, "a delay must be between 0 and %d ms", calls.MaxDelayMillis)
 	case numbered && o.DelayMS > calls.MaxVersionDelayMillis:
 		return failure(frame.ErrorInvalid, "a call of a version by its number can be delayed by at most %d ms", calls.MaxVersionDelayMillis)
-	case !queued && (group != "" || o.Priority != "" || o.Replace):
+	case !queued && (o.Group+o.Priority != "" || o.Replace):
 		return failure(frame.ErrorInvalid, "a group, a priority and replace need a queue")
 	}
 	return nil
@@ -54,6 +60,8 @@ type call struct {
 	waits int
 	// deleted means that its result is gone. Its group still counts it.
 	deleted bool
+	// followed is the value of frame.AttributeAfter, once the call no longer waits for a group.
+	followed string
 }
 
 // cancel ends a waiting call, and marks a running one.
@@ -64,6 +72,7 @@ func (c *call) cancel() {
 	}
 	c.Status = "cancelled"
 	c.WaitReason = ""
+	c.After = ""
 }
 
 // Progress returns the values that handlers have reported, as JSON and in order.
@@ -215,7 +224,7 @@ func (p *Platform) selected(r request, s covey.Selector, id string) []*call {
 	function, qualifier, _ := strings.Cut(s.Function, ":")
 	differs := func(wanted, value string) bool { return wanted != "" && wanted != value }
 	return slices.DeleteFunc(calls, func(c *call) bool {
-		if callAwaitsGroup && c.waits > 0 {
+		if callAwaitsGroup && (c.waits > 0 || c.After == s.Group) {
 			return true // calls that wait for their own group must not wait for each other
 		}
 		if c.deleted && r.op != frame.OpGroup && c.Status != "failed" { // a dead letter stays
@@ -229,10 +238,41 @@ func (p *Platform) selected(r request, s covey.Selector, id string) []*call {
 	})
 }
 
-// run gives a waiting call one attempt, whatever its delay, and waits for a running one.
-func (p *Platform) run(ctx context.Context, c *call) {
+// follow runs the calls of the group for which a call waits, if any, and notes how they have ended.
+func (p *Platform) follow(ctx context.Context, c *call) {
 	p.mu.Lock()
-	status, ended := c.Status, c.ended
+	ended := frame.After{Group: c.After}
+	p.mu.Unlock()
+	if ended.Group == "" {
+		return
+	}
+	members := func() []*call { return p.selected(request{op: frame.OpGroup}, covey.Selector{Group: ended.Group}, "") }
+	for i := 0; i < len(members()); i++ { // a handler may add further ones
+		other := members()[i]
+		p.mu.Lock()
+		due := other.Status == "waiting" && other.After != ended.Group
+		p.mu.Unlock()
+		if due {
+			p.run(ctx, other)
+		}
+	}
+	all := members()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	counts := map[string]uint64{}
+	for _, other := range all {
+		counts[other.Status]++
+	}
+	ended.Succeeded, ended.Failed, ended.Cancelled = counts["succeeded"], counts["failed"], counts["cancelled"]
+	c.After = ""
+	c.followed = ended.String()
+}
+
+// run gives a waiting call one attempt, whatever its delay, and waits for a running one. The group that the call follows runs first.
+func (p *Platform) run(ctx context.Context, c *call) {
+	p.follow(ctx, c)
+	p.mu.Lock()
+	status, ended, followed := c.Status, c.ended, c.followed
 	if status == "waiting" {
 		c.Status = "running"
 		c.WaitReason = ""
@@ -253,6 +293,10 @@ func (p *Platform) run(ctx context.Context, c *call) {
 	own.RequestID = c.ID
 	own.Function = c.Function
 	own.Group = c.Group
+	own.Attributes = nil
+	if followed != "" {
+		own.Attributes = map[string]string{frame.AttributeAfter: followed}
+	}
 	output, err := p.invoke(covey.NewContext(ctx, own), c.Function, c.body)
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -42,7 +42,8 @@ type Platform struct {
 	functions map[string]Handler
 	events    map[string][]Event // by source, or "function/NAME"
 	stores    map[string]*store
-	calls     map[string]*call // by ID
+	calls     map[string]*call                     // by ID
+	schedules map[string]map[string]calls.Schedule // by function and key
 	progress  []json.RawMessage
 	serial    uint64 // the latest revision or id
 }
@@ -57,6 +58,7 @@ type Event struct {
 	Attributes           map[string]string
 	Delay                time.Duration
 	Group, Dedup         string
+	Unique, After        string
 	// Priority is empty if it is normal.
 	Priority covey.Priority
 	Replace  bool
@@ -71,6 +73,7 @@ type Event struct {
 // [covey.ErrNotFound]. New panics for another kind.
 func New(sources ...string) *Platform {
 	p := &Platform{functions: map[string]Handler{}, events: map[string][]Event{}, stores: map[string]*store{}, calls: map[string]*call{}}
+	p.schedules = map[string]map[string]calls.Schedule{}
 	for _, name := range sources {
 		switch kind, _, _ := strings.Cut(name, "/"); {
 		case isStore(kind):
@@ -160,6 +163,9 @@ func (p *Platform) Call(ctx context.Context, op, target string, attributes map[s
 	case frame.OpSubmitAll:
 		output, err := p.submitAllLocked(r, target)
 		return output, nil, err
+	case frame.OpSchedule, frame.OpUnschedule, frame.OpListSchedules:
+		output, err := p.serveSchedulesLocked(r, target)
+		return output, nil, err
 	case frame.OpProgress:
 		return nil, nil, p.progressLocked(r.body)
 	case frame.OpGet, frame.OpPut, frame.OpDelete, frame.OpList, frame.OpUpload, frame.OpAbort:
@@ -242,13 +248,19 @@ func (p *Platform) sendLocked(r request, target string, o calls.Options) (map[st
 	}
 	e := Event{
 		Key: o.OrderKey, ContentType: r.options[contentType], Body: r.body, Attributes: r.attributes, Delay: time.Duration(o.DelayMS) * time.Millisecond,
-		Dedup: o.Dedup, Group: o.Group, Priority: covey.Priority(o.Priority), Replace: o.Replace, sent: time.Now(),
+		Dedup: o.Dedup, Group: o.Group, Priority: covey.Priority(o.Priority), Replace: o.Replace, Unique: o.Unique, After: o.After, sent: time.Now(),
 	}
 	at := slices.IndexFunc(p.events[target], func(earlier Event) bool {
 		c := p.calls[earlier.ID]
 		freed := c != nil && (c.Status == "cancelled" || c.Cancelling) || time.Since(earlier.sent) >= dedupWindow
 		return e.Dedup != "" && !e.Replace && earlier.Dedup == e.Dedup && !freed
 	})
+	if at < 0 && e.Unique != "" {
+		at = slices.IndexFunc(p.events[target], func(earlier Event) bool {
+			c := p.calls[earlier.ID]
+			return earlier.Unique == e.Unique && !c.Done() && !c.Cancelling
+		})
+	}
 	reply := map[string]string{}
 	if at >= 0 && r.op == frame.OpSubmit {
 		reply[frame.OptionDuplicate] = "true"
@@ -282,9 +294,9 @@ func (p *Platform) addLocked(target, qualifier string, e Event) {
 	p.events[target] = append(p.events[target], e)
 	if function, ok := strings.CutPrefix(target, "function/"); ok {
 		p.calls[e.ID] = &call{body: e.Body, qualifier: cmp.Or(qualifier, "live"), CallStatus: covey.CallStatus{
-			ID: e.ID, Function: function, Status: "waiting", Group: e.Group, Priority: e.Priority, Key: e.Key, Accepted: e.sent,
+			ID: e.ID, Function: function, Status: "waiting", Group: e.Group, Priority: e.Priority, Key: e.Key, After: e.After, Accepted: e.sent,
 		}}
-		if e.Delay > 0 {
+		if e.Delay > 0 || e.After != "" {
 			p.calls[e.ID].WaitReason = "delayed"
 		}
 	}

@@ -30,6 +30,7 @@ type invoker interface {
 // cluster is a backend whose calls outlast their submission.
 type cluster interface {
 	invoker
+	scheduler
 	wait(ctx context.Context, id string) ([]byte, error)
 	cancel(ctx context.Context, id string) error
 }
@@ -80,7 +81,7 @@ func backendOf(ctx context.Context, task string) (context.Context, cluster, erro
 			return ctx, nil, fmt.Errorf("%w; to run tasks at once in a test, set %s=1", err, eagerVariable)
 		}
 	}
-	return ctx, outside{client, task}, nil
+	return ctx, outside{caller.NewFunction[any, caller.Raw](client, task)}, nil
 }
 
 // inside reaches the task of that name through the function's node.
@@ -112,16 +113,11 @@ func (inside) cancel(ctx context.Context, id string) error         { return cove
 
 // outside reaches a task through the cluster's API.
 type outside struct {
-	client *caller.Client
-	task   string
-}
-
-func (to outside) function() *caller.Function[any, caller.Raw] {
-	return caller.NewFunction[any, caller.Raw](to.client, to.task)
+	function *caller.Function[any, caller.Raw]
 }
 
 func (to outside) submit(ctx context.Context, input any, o callOptions) (receipt, error) {
-	r, err := to.function().Submit(ctx, input, o.outside...)
+	r, err := to.function.Submit(ctx, input, o.outside...)
 	return receipt{Receipt: covey.Receipt{ID: r.ID, Duplicate: r.Duplicate}}, translate(err)
 }
 
@@ -130,7 +126,7 @@ func (to outside) submitAll(ctx context.Context, inputs []any, o callOptions) (r
 	for i, input := range inputs {
 		calls[i].Input = input
 	}
-	all, err := to.function().SubmitAll(ctx, calls, o.outside...)
+	all, err := to.function.SubmitAll(ctx, calls, o.outside...)
 	for _, r := range all {
 		receipts = append(receipts, receipt{Receipt: covey.Receipt{ID: r.ID, Duplicate: r.Duplicate}})
 	}
@@ -138,17 +134,17 @@ func (to outside) submitAll(ctx context.Context, inputs []any, o callOptions) (r
 }
 
 func (to outside) invoke(ctx context.Context, input any, o callOptions) ([]byte, error) {
-	output, err := to.function().Invoke(ctx, input, caller.WithTrace(o.request().Attributes.Get(frame.OptionTrace)))
+	output, err := to.function.Invoke(ctx, input, caller.WithTrace(o.request().Attributes.Get(frame.OptionTrace)))
 	return output, translate(err)
 }
 
 func (to outside) wait(ctx context.Context, id string) ([]byte, error) {
-	output, err := to.function().Wait(ctx, id)
+	output, err := to.function.Wait(ctx, id)
 	return output, translate(err)
 }
 
 func (to outside) cancel(ctx context.Context, id string) error {
-	return translate(to.function().Cancel(ctx, id))
+	return translate(to.function.Cancel(ctx, id))
 }
 
 // translate makes an error of package caller also match those of package covey, so that the same code works in both places.

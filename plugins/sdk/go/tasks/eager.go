@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"sync"
 
 	"github.com/covey-dev/covey/plugins/frame"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
@@ -26,6 +27,7 @@ type eager struct{ handler *hosting.Task }
 func (e eager) submit(ctx context.Context, input any, o callOptions) (receipt, error) {
 	id := rand.Text()
 	output, err := e.run(ctx, id, input, o)
+	eagerGroups.count(groupOf(ctx, o), err)
 	if err != nil {
 		return receipt{}, err
 	}
@@ -52,7 +54,10 @@ func (e eager) run(ctx context.Context, id string, input any, o callOptions) ([]
 	options := o.request().Attributes
 	call := covey.Invocation{
 		RequestID: id, Task: e.handler.Name, Attempt: 1, Runs: 1, LastAttempt: true, ContentType: value.TypeBytes,
-		Trace: options.Get(frame.OptionTrace), Group: options.Get(frame.OptionGroup),
+		Trace: options.Get(frame.OptionTrace), Group: groupOf(ctx, o),
+	}
+	if group := options.Get(frame.OptionAfter); group != "" {
+		call.Attributes = map[string]string{frame.AttributeAfter: eagerGroups.ended(group).String()}
 	}
 	payload, _ := input.([]byte)
 	if text, ok := input.(json.RawMessage); ok {
@@ -60,4 +65,37 @@ func (e eager) run(ctx context.Context, id string, input any, o callOptions) ([]
 		call.ContentType = value.TypeJSON
 	}
 	return e.handler.Run(covey.NewContext(ctx, call), payload)
+}
+
+// groupOf returns the group that a submission names or inherits.
+func groupOf(ctx context.Context, o callOptions) string {
+	return rowOptions(covey.FromContext(ctx), o.request().Attributes).Group
+}
+
+// groupCounts counts the calls that have run at once, for those that follow their group.
+type groupCounts struct {
+	mu     sync.Mutex
+	byName map[string]frame.After
+}
+
+var eagerGroups = groupCounts{byName: map[string]frame.After{}}
+
+func (g *groupCounts) count(group string, err error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	n := g.byName[group]
+	if err == nil {
+		n.Succeeded++
+	} else {
+		n.Failed++
+	}
+	g.byName[group] = n
+}
+
+func (g *groupCounts) ended(group string) frame.After {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	n := g.byName[group]
+	n.Group = group
+	return n
 }

@@ -34,6 +34,17 @@ func WithOrderKey(key string) Option {
 	return Option{inside: covey.WithKey(key), outside: caller.WithOrderKey(key)}
 }
 
+// WithUnique makes a submission return the task's call with the same key, while that waits or runs; see [Call.Duplicate].
+// The key is free once that call has ended or has been cancelled.
+func WithUnique(key string) Option {
+	return Option{inside: covey.WithUnique(key), outside: caller.WithUnique(key)}
+}
+
+// WithAfter makes the call begin when a group has no unfinished call. Its handler gets the counts from covey.After.
+func WithAfter(group string) Option {
+	return Option{inside: covey.WithAfter(group), outside: caller.WithAfter(group)}
+}
+
 // WithGroup says whose work the call is, such as a customer's. Groups take turns. Without this
 // option, a call that a handler submits inherits the group of that handler's call.
 func WithGroup(name string) Option {

@@ -104,6 +104,8 @@ func rowOptions(running covey.Invocation, given frame.Attributes) (o wire.Outbox
 	o.Priority = given.Get(frame.OptionPriority)
 	o.OrderKey = given.Get(frame.OptionKey)
 	o.Dedup = given.Get(frame.OptionDedup)
+	o.Unique = given.Get(frame.OptionUnique)
+	o.After = given.Get(frame.OptionAfter)
 	o.Replace = given.Get(frame.OptionReplace) != ""
 	o.DelayMS, _ = strconv.ParseInt(given.Get(frame.OptionDelay), 10, 64) // it is absent, or a number
 	o.Trace = cmp.Or(given.Get(frame.OptionTrace), running.Trace)

@@ -19,6 +19,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/covey-dev/covey/node/client/caller"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/sdk/go/internal/hosting"
 	"github.com/covey-dev/covey/plugins/sdk/go/internal/value"
@@ -32,6 +33,8 @@ type Task[In, Out any] struct {
 	lossy func() error
 	// handler is nil until Handle is called.
 	handler atomic.Pointer[hosting.Task]
+	// eagerSchedules holds the task's schedules while calls run at once.
+	eagerSchedules func() scheduler
 }
 
 // New declares a task. Its name must differ from those of the app's other tasks and functions.
@@ -40,6 +43,7 @@ func New[In, Out any](name string, settings ...Setting) *Task[In, Out] {
 	for _, set := range settings {
 		set(&t.declared)
 	}
+	t.eagerSchedules = sync.OnceValue(func() scheduler { return outside{caller.Fake[any, caller.Raw](nil)} })
 	t.lossy = sync.OnceValue(func() error {
 		return errors.Join(checkFields(reflect.TypeFor[In]()), checkFields(reflect.TypeFor[Out]()))
 	})
@@ -133,7 +137,7 @@ func (t *Task[In, Out]) send(ctx context.Context, input any, options []Option, r
 type Call[Out any] struct {
 	// ID names the call, also in another process; see [Task.Call].
 	ID string
-	// Duplicate means that an earlier call had the same [WithDedup], so this one will not run. ID is then that call's.
+	// Duplicate means that an earlier call has the same [WithDedup] or [WithUnique], so this one will not run. ID is then that call's.
 	// In a transaction, that is not known yet. ID then leads to the earlier call.
 	Duplicate bool
 

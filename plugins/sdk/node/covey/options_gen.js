@@ -20,5 +20,7 @@ exports.callOptions = new Map([
 	['covey-key', { field: 'order_key', header: 'X-Covey-Order-Key', type: String }],
 	['covey-dedup', { field: 'dedup', header: 'Idempotency-Key', type: String }],
 	['covey-replace', { field: 'replace', header: 'X-Covey-Replace', type: Boolean }],
+	['covey-unique', { field: 'unique', header: 'X-Covey-Unique', type: String }],
+	['covey-after', { field: 'after', header: 'X-Covey-After', type: String }],
 	['covey-delay', { field: 'delay_ms', header: 'X-Covey-Delay-Ms', type: Number }],
 ]);

@@ -18,5 +18,7 @@ OPTIONS: dict[str, tuple[str, str, type]] = {
     "covey-key": ("order_key", "X-Covey-Order-Key", str),
     "covey-dedup": ("dedup", "Idempotency-Key", str),
     "covey-replace": ("replace", "X-Covey-Replace", bool),
+    "covey-unique": ("unique", "X-Covey-Unique", str),
+    "covey-after": ("after", "X-Covey-After", str),
     "covey-delay": ("delay_ms", "X-Covey-Delay-Ms", int),
 }

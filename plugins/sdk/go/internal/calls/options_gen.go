@@ -27,6 +27,8 @@ type Options struct {
 	OrderKey string `json:"order_key,omitempty"`
 	Dedup    string `json:"dedup,omitempty"`
 	Replace  bool   `json:"replace,omitempty"`
+	Unique   string `json:"unique,omitempty"`
+	After    string `json:"after,omitempty"`
 	DelayMS  int64  `json:"delay_ms,omitempty"`
 }
 
@@ -45,6 +47,10 @@ func (o *Options) Set(name, value string) (found bool, err error) {
 		o.Dedup = value
 	case "covey-replace":
 		o.Replace = value == "true"
+	case "covey-unique":
+		o.Unique = value
+	case "covey-after":
+		o.After = value
 	case "covey-delay":
 		o.DelayMS, err = strconv.ParseInt(cmp.Or(value, "0"), 10, 64)
 	default:
