@@ -60,7 +60,6 @@ nav:
           - gRPC plugins: guides/grpc-plugin.md
           - Dependencies: guides/dependencies.md
           - Interpreter versions: guides/runtimes.md
-          - On your own computer: guides/local.md
       - Build an app:
           - tutorial-gallery.md
           - Apps and releases: guides/apps.md
@@ -72,11 +71,7 @@ nav:
           - Buckets: guides/buckets.md
           - Domains: guides/domains.md
           - WebSockets: guides/websockets.md
-          - Connections: guides/connections.md
-          - Kafka: guides/kafka.md
-          - JetStream: guides/jetstream.md
-          - PostgreSQL: guides/postgres.md
-          - Notifications: guides/notifications.md
+          - Kafka, NATS, PostgreSQL, webhooks: guides/connections.md
       - Run more work:
           - Scaling: guides/scaling.md
           - Versions and rollouts: guides/traffic.md
@@ -90,12 +85,10 @@ nav:
           - Outbound network: guides/network.md
           - Authorizers: guides/authorizers.md
           - Vulnerabilities: guides/advisories.md
-          - The audit log: guides/audit.md
           - A stolen machine: guides/stolen-machine.md
       - Run the cluster:
           - troubleshooting.md
-          - Monitoring: guides/monitoring.md
-          - The console: guides/console.md
+          - Monitoring and the console: guides/monitoring.md
           - Behind a proxy: guides/proxies.md
           - Storage in S3: guides/s3-storage.md
       - Move from another platform:
@@ -110,19 +103,30 @@ nav:
       - Guarantees and limits: guarantees.md
       - Command line: reference/cli.md
       - covey.yaml: reference/covey-yaml.md
+      - reference/runtimes.md
       - reference/packaging.md
       - reference/releases.md
       - reference/instances.md
       - reference/scaling.md
+      - reference/routes.md
       - reference/http.md
+      - reference/map.md
+      - reference/durable.md
       - reference/delivery.md
+      - reference/data.md
+      - reference/connections.md
       - reference/limits.md
       - reference/text-files.md
       - reference/sdks.md
       - reference/python-tasks.md
       - reference/sandbox.md
       - reference/nodes.md
+      - reference/storage.md
+      - reference/monitoring.md
+      - reference/security.md
       - reference/metrics.md
+      - reference/aws.md
+      - reference/platforms.md
       - reference/import.md
       - reference/compatibility.md
       - threat-model.md
