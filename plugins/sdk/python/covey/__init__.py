@@ -24,7 +24,7 @@ Another function, or any program with COVEY_ADDR and COVEY_TOKEN, calls it like 
 In a function, the package imports only the standard library. Tests need no cluster; see covey.testing.
 """
 
-from ._context import Context, as_file, current, raw
+from ._context import Context, Ended, as_file, current, raw
 from ._errors import Cancelled, Conflict, Error, Interrupted, NotFound, NotStarted, Timeout
 from ._host import CallID, Reply
 from ._log import LogHandler
@@ -38,6 +38,7 @@ __all__ = [
     "Client",
     "Conflict",
     "Context",
+    "Ended",
     "Error",
     "Group",
     "Interrupted",
@@ -46,6 +47,7 @@ __all__ = [
     "NotFound",
     "NotStarted",
     "Reply",
+    "Schedule",
     "Selection",
     "Source",
     "Store",
@@ -58,9 +60,12 @@ __all__ = [
     "around_call",
     "around_submit",
     "as_file",
+    "aschedule",
+    "aschedules",
     "astatus",
     "asubmit",
     "asubmit_all",
+    "aunschedule",
     "await_",
     "bucket",
     "bus",
@@ -71,6 +76,8 @@ __all__ = [
     "progress",
     "queue",
     "raw",
+    "schedule",
+    "schedules",
     "select",
     "status",
     "stream",
@@ -79,6 +86,7 @@ __all__ = [
     "table",
     "task",
     "topic",
+    "unschedule",
     "wait",
 ]
 __version__ = "0.4.0"
@@ -97,6 +105,8 @@ def __getattr__(name):
         from . import _tasks as home
     elif name in ("Submission", "around_call", "around_submit"):
         from . import _middleware as home
+    elif name == "Schedule":
+        from . import _schedules as home
     else:
         from . import _calls
 

@@ -7,10 +7,10 @@ import os
 import threading
 from collections.abc import AsyncIterator, Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from types import GenericAlias
-from typing import Any, Generic, Literal, TypedDict, TypeVar, overload
+from typing import Any, Generic, Literal, NamedTuple, TypedDict, TypeVar, overload
 
 from typing_extensions import ParamSpec, Self, TypeAlias, Unpack
 
@@ -22,6 +22,7 @@ __all__ = [
     "Client",
     "Conflict",
     "Context",
+    "Ended",
     "Error",
     "Group",
     "Interrupted",
@@ -30,6 +31,7 @@ __all__ = [
     "NotFound",
     "NotStarted",
     "Reply",
+    "Schedule",
     "Selection",
     "Source",
     "Store",
@@ -42,9 +44,12 @@ __all__ = [
     "around_call",
     "around_submit",
     "as_file",
+    "aschedule",
+    "aschedules",
     "astatus",
     "asubmit",
     "asubmit_all",
+    "aunschedule",
     "await_",
     "bucket",
     "bus",
@@ -55,6 +60,8 @@ __all__ = [
     "progress",
     "queue",
     "raw",
+    "schedule",
+    "schedules",
     "select",
     "status",
     "stream",
@@ -63,6 +70,7 @@ __all__ = [
     "table",
     "task",
     "topic",
+    "unschedule",
     "wait",
 ]
 __version__: str
@@ -113,7 +121,16 @@ class _Options(TypedDict, total=False):
     timeout: _Seconds | None
     retry_id: str | None
     tx: object
+    unique: str | None
+    after: str | None
+    zone: str | None
     client: Client | None
+
+class Ended(NamedTuple):
+    group: str
+    succeeded: int
+    failed: int
+    cancelled: int
 
 class Context:
     request_id: str
@@ -152,6 +169,8 @@ class Context:
     def aws_request_id(self) -> str: ...
     @property
     def group(self) -> str: ...
+    @property
+    def after(self) -> Ended | None: ...
     @property
     def input_name(self) -> str: ...
     @property
@@ -327,6 +346,22 @@ class Group(Selection):
     def wait(self, *, timeout: _Seconds | None = None) -> dict[str, Any]: ...
     async def await_(self, *, timeout: _Seconds | None = None) -> dict[str, Any]: ...
 
+@dataclass
+class Schedule:
+    key: str
+    cron: str
+    zone: str = ""
+    payload: Any = None
+    arguments: dict[str, Any] | None = None
+    next: datetime | None = None
+    last: datetime | None = None
+    problem: str = ""
+    group: str = ""
+    priority: str = "normal"
+    order_key: str = ""
+    unique: str = ""
+    attributes: dict[str, str] = field(default_factory=dict)
+
 class Client:
     def __init__(
         self,
@@ -354,6 +389,8 @@ class Client:
         timeout: _Seconds | None = None,
         retry_id: str | None = None,
         tx: object = None,
+        unique: str | None = None,
+        after: str | None = None,
     ) -> CallID: ...
     async def asubmit(
         self,
@@ -370,6 +407,8 @@ class Client:
         timeout: _Seconds | None = None,
         retry_id: str | None = None,
         tx: object = None,
+        unique: str | None = None,
+        after: str | None = None,
     ) -> CallID: ...
     def submit_all(
         self,
@@ -383,6 +422,7 @@ class Client:
         attributes: Mapping[str, object] | None = None,
         each: Callable[[_Payload], Mapping[str, Any]] | None = None,
         tx: object = None,
+        after: str | None = None,
     ) -> list[CallID]: ...
     async def asubmit_all(
         self,
@@ -396,6 +436,7 @@ class Client:
         attributes: Mapping[str, object] | None = None,
         each: Callable[[_Payload], Mapping[str, Any]] | None = None,
         tx: object = None,
+        after: str | None = None,
     ) -> list[CallID]: ...
     def status(self, id: str, *, app: str | None = None) -> dict[str, Any]: ...
     async def astatus(self, id: str, *, app: str | None = None) -> dict[str, Any]: ...
@@ -405,6 +446,40 @@ class Client:
     async def acancel(self, id: str, *, app: str | None = None) -> bool: ...
     def progress(self, value: object) -> None: ...
     async def aprogress(self, value: object) -> None: ...
+    def schedule(
+        self,
+        name: str,
+        schedule_key: str,
+        cron: str,
+        /,
+        payload: object = None,
+        *,
+        zone: str | None = None,
+        group: str | None = None,
+        priority: _Priority | None = None,
+        key: str | None = None,
+        unique: str | None = None,
+        attributes: Mapping[str, object] | None = None,
+    ) -> None: ...
+    async def aschedule(
+        self,
+        name: str,
+        schedule_key: str,
+        cron: str,
+        /,
+        payload: object = None,
+        *,
+        zone: str | None = None,
+        group: str | None = None,
+        priority: _Priority | None = None,
+        key: str | None = None,
+        unique: str | None = None,
+        attributes: Mapping[str, object] | None = None,
+    ) -> None: ...
+    def unschedule(self, name: str, schedule_key: str, /) -> bool: ...
+    async def aunschedule(self, name: str, schedule_key: str, /) -> bool: ...
+    def schedules(self, name: str) -> Iterator[Schedule]: ...
+    def aschedules(self, name: str) -> AsyncIterator[Schedule]: ...
     def group(self, name: str, *, app: str | None = None) -> Group: ...
     def select(self, *, app: str | None = None, **conditions: Unpack[_Conditions]) -> Selection: ...
     def queue(self, name: str) -> Source: ...
@@ -427,6 +502,12 @@ class Task(Generic[_P, _Result]):
     async def asubmit(self, /, *args: _P.args, **kwargs: _P.kwargs) -> CallID: ...
     def submit_all(self, calls: Iterable[Arguments], *, each: Callable[[Arguments], Mapping[str, Any]] | None = None) -> list[CallID]: ...
     async def asubmit_all(self, calls: Iterable[Arguments], *, each: Callable[[Arguments], Mapping[str, Any]] | None = None) -> list[CallID]: ...
+    def schedule(self, key: str, cron: str, /, *args: _P.args, **kwargs: _P.kwargs) -> None: ...
+    async def aschedule(self, key: str, cron: str, /, *args: _P.args, **kwargs: _P.kwargs) -> None: ...
+    def unschedule(self, key: str) -> bool: ...
+    async def aunschedule(self, key: str) -> bool: ...
+    def schedules(self) -> Iterator[Schedule]: ...
+    def aschedules(self) -> AsyncIterator[Schedule]: ...
 
 @dataclass
 class Submission:
@@ -458,6 +539,12 @@ cancel = _module.cancel
 acancel = _module.acancel
 progress = _module.progress
 aprogress = _module.aprogress
+schedule = _module.schedule
+aschedule = _module.aschedule
+unschedule = _module.unschedule
+aunschedule = _module.aunschedule
+schedules = _module.schedules
+aschedules = _module.aschedules
 group = _module.group
 select = _module.select
 queue = _module.queue

@@ -172,7 +172,9 @@ def _abandon(session: Any, pid: int) -> None:
 
 def _open_session(aiohttp: Any) -> Any:
     async def note_sent(_: object, trace: Any, __: object) -> None:
-        trace.trace_request_ctx.sent = True
+        exchange = trace.trace_request_ctx
+        exchange.resent = exchange.sent
+        exchange.sent = True
 
     # Only the later versions of aiohttp limit the number of headers, and have this option.
     limits = {"max_headers": _MAX_HEADER} if "max_headers" in inspect.signature(aiohttp.ClientSession).parameters else {}

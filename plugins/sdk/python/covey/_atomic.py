@@ -1,4 +1,4 @@
-"""Makes the submissions of tasks part of Django's transaction.atomic(). It never loads Django itself."""
+"""Makes the submissions and the schedules of tasks part of Django's transaction.atomic(). It never loads Django itself."""
 
 from __future__ import annotations
 
@@ -30,6 +30,19 @@ async def awith_default(task: str, options: dict[str, Any]) -> dict[str, Any]:
     return {**options, "tx": await on_djangos_thread(_enclosing)} if _may_join(task, options) else options
 
 
+def defer(task: str, options: Mapping[str, object], key: str, change: Callable[[], object]) -> bool:
+    """Leave the change of a schedule to the commit of the enclosing atomic(), and return whether there is one. No outbox takes schedules."""
+    connection = _in_atomic() if _may_join(task, options) else None
+    if connection is not None:
+        connection.on_commit(_after_commit(change, lambda _: f"the schedule {key!r} of {task} may not be changed"))
+    return connection is not None
+
+
+async def adefer(task: str, options: Mapping[str, object], key: str, change: Callable[[], object]) -> bool:
+    """The async version of defer."""
+    return _may_join(task, options) and bool(await on_djangos_thread(lambda: defer(task, options, key, change)))
+
+
 def _may_join(task: str, options: Mapping[str, object]) -> bool:
     if "django.db" not in sys.modules or not sys.modules["django.conf"].settings.configured:
         return False
@@ -38,12 +51,15 @@ def _may_join(task: str, options: Mapping[str, object]) -> bool:
 
 
 def _enclosing() -> object:
-    """Return the tx for this thread, or None. If several databases have a transaction, the default one counts, or else the first."""
+    """Return the tx for this thread, or None."""
+    connection = _in_atomic()
+    return connection if connection is None or _has_outbox(connection) else OnCommit(connection)
+
+
+def _in_atomic() -> Any:
+    """Return this thread's connection with a transaction, or None. Among several, the default one counts, or else the first."""
     active = [one for one in sys.modules["django.db"].connections.all() if one.in_atomic_block]
-    if not active:
-        return None
-    connection = min(active, key=lambda one: one.alias != "default")
-    return connection if _has_outbox(connection) else OnCommit(connection)
+    return min(active, key=lambda one: one.alias != "default", default=None)
 
 
 def _has_outbox(connection: Any) -> bool:
@@ -68,19 +84,27 @@ class OnCommit:
         if is_host_call and any(len(call.body) > MAX_BODY for call in calls):  # Only a host call with many calls can name their ids.
             remedy = "create an outbox, or submit with tx=False from transaction.on_commit"
             raise Error("TooLarge", f"in a function, a payload that waits for a commit can have {MAX_BODY} bytes; {remedy}", platform=True)
-        context = contextvars.copy_context()  # It has the running call and the current span.
         attributes = {key: str(value) for key, value in (attributes or {}).items()}
 
-        def store() -> None:
-            try:
-                context.run(_Storer(remote).store, name, calls, attributes)
-            except Error as err:  # It would skip the transaction's later callbacks, and look like a failed commit.
-                import logging
+        def loss(err: Error) -> str:
+            return f"these calls of {name} may not be stored: " + ", ".join(call.id for call, stored in zip(calls, err.ids) if not stored)
 
-                lost = ", ".join(call.id for call, stored in zip(calls, err.ids) if not stored)
-                logging.getLogger("covey").exception("the transaction is committed, but these calls of %s may not be stored: %s", name, lost)
+        return _Register(self.connection, _after_commit(lambda: _Storer(remote).store(name, calls, attributes), loss))
 
-        return _Register(self.connection, store)
+
+def _after_commit(work: Callable[[], object], loss: Callable[[Error], str]) -> Callable[[], None]:
+    """Return the callback for on_commit. If work fails, it logs what loss says about the error."""
+    context = contextvars.copy_context()  # It has the running call and the current span.
+
+    def callback() -> None:
+        try:
+            context.run(work)
+        except Error as err:  # It would skip the transaction's later callbacks, and look like a failed commit.
+            import logging
+
+            logging.getLogger("covey").exception("the transaction is committed, but %s", loss(err))
+
+    return callback
 
 
 @dataclass

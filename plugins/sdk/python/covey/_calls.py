@@ -20,6 +20,8 @@ if TYPE_CHECKING:
     from datetime import datetime, timedelta
     from typing import Any, TypeVar
 
+    from ._schedules import Schedule, Schedules
+
     T = TypeVar("T")
     Steps = Generator[Any, Any, T]  # See _sync_and_async.
     Fields = dict[str, Any]
@@ -31,6 +33,7 @@ _ENDED = ("succeeded", "failed", "cancelled")
 # The API leaves these fields of a status out while they have these values.
 _STATUS_DEFAULTS = {
     "group": "", "priority": "normal", "progress": None, "error": None, "reason": "", "replaced_by": "", "wait_reason": "", "cancelling": False,
+    "after": "",
 }
 
 
@@ -69,16 +72,17 @@ class Client(Operations):
         attributes: Mapping[str, object] | None = None,
         each: Callable[[Any], Mapping[str, Any]] | None = None,
         tx: object = None,
+        after: str | None = None,
     ) -> Steps[list[CallID]]:
         """Submit one call for each payload, up to 256 in a request, and return their ids.
 
-        The options are those of submit. each returns further ones for a payload, such as its dedup or its group.
+        The options are those of submit. each returns further ones for a payload, such as its dedup, its unique or its group.
         If some calls are not stored, the Error's ids has an id or None for each payload. With tx, one invalid call keeps all from being inserted.
         """
         if isinstance(payloads, (str, bytes, dict)):
             raise TypeError(f"payloads is one {type(payloads).__name__}; pass a list, or use submit")
         check_attributes(dict(_options(attributes)))
-        common = {"group": group, "priority": priority, "key": key, "delay": delay}
+        common = {"group": group, "priority": priority, "key": key, "delay": delay, "after": after}
         calls = [_submission_of(payload, **{**common, **(each(payload) if each else {})}) for payload in payloads]
         if _joins(tx, name):
             from ._outbox import submit
@@ -136,6 +140,53 @@ class Client(Operations):
         yield "progress", "", encode([value])[0][1:-1], "application/json", ()  # In a list, text is JSON too.
 
     progress, aprogress = _sync_and_async(_progress)
+
+    def _schedule(
+        self,
+        name: str,
+        schedule_key: str,
+        cron: str,
+        /,
+        payload: object = None,
+        *,
+        zone: str | None = None,
+        group: str | None = None,
+        priority: str | None = None,
+        key: str | None = None,
+        unique: str | None = None,
+        attributes: Mapping[str, object] | None = None,
+    ) -> Steps[None]:
+        """Create or replace the function's schedule with a key, which is any text of up to 256 bytes. Deploys leave it alone.
+
+        At each time of cron, in zone or else in UTC, Covey submits a call with the payload, which may have 32 KiB.
+        The other options are those of submit, so key is the calls' ordering key. A schedule inherits no group.
+        With unique, a run is skipped while the one before has not ended.
+        """
+        from ._schedules import spec_of
+
+        options = {"group": group, "priority": priority, "key": key, "unique": unique}
+        yield from self._schedules_of(name)._put(spec_of(schedule_key, cron, payload, zone, attributes, options))
+
+    schedule, aschedule = _sync_and_async(_schedule)
+
+    def _unschedule(self, name: str, schedule_key: str, /) -> Steps[bool]:
+        """Delete the function's schedule with a key, and return whether there was one. The calls that it has submitted stay."""
+        return (yield from self._schedules_of(name)._delete(schedule_key))
+
+    unschedule, aunschedule = _sync_and_async(_unschedule)
+
+    def schedules(self, name: str) -> Iterator[Schedule]:
+        """Yield the schedules that programs have made for a function, in the order of their keys."""
+        return self._schedules_of(name).each()
+
+    def aschedules(self, name: str) -> AsyncIterator[Schedule]:
+        """The async version of schedules."""
+        return self._schedules_of(name).aeach()
+
+    def _schedules_of(self, name: str, bind: Callable[[bytes, str], Fields] | None = None) -> Schedules:
+        from ._schedules import Schedules
+
+        return Schedules(self._remote, name, bind)
 
     def group(self, name: str, *, app: str | None = None) -> Group:
         """Return the calls that were submitted with a group."""

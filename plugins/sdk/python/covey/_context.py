@@ -2,12 +2,16 @@
 
 import threading
 import time
+from collections import namedtuple
 from contextvars import ContextVar
 
 _current: "ContextVar[Context | None]" = ContextVar("covey_context", default=None)
 # Guards the lazy creation of cancellation events. Few handlers use them, so one lock is
 # enough.
 _event_lock = threading.Lock()
+
+Ended = namedtuple("Ended", "group succeeded failed cancelled", module="covey")
+Ended.__doc__ = "How the calls of a group had ended, at the moment when none was left unfinished."
 
 
 def current():
@@ -126,6 +130,12 @@ class Context:
     def group(self) -> str:
         """The call's group, or empty. The calls and messages that the handler submits inherit it."""
         return self.attributes.get("covey-group", "")
+
+    @property
+    def after(self) -> "Ended | None":
+        """How the group has ended for which the call has waited, or None unless it was submitted with after."""
+        *counts, group = self.attributes.get("covey-after", "").split(" ", 3)  # See plugins/frame/after.go.
+        return Ended(group, *map(int, counts)) if len(counts) == 3 and all(map(str.isdecimal, counts)) else None
 
     @property
     def input_name(self):

@@ -25,7 +25,7 @@ class Eager:
         return await self._server(op, target, context).acall(op, target, body, content_type, context, options)
 
     def _server(self, op: str, target: str, context: Any) -> Any:
-        if op in ("submit", "submit-all", "invoke"):
+        if op in ("submit", "submit-all", "invoke", "schedule", "unschedule", "list-schedules"):
             is_ours = target in _host.tasks
         elif op in ("status", "result", "cancel"):
             is_ours = target in _cluster._by_id

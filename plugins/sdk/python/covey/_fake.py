@@ -27,6 +27,7 @@ from ._stores import Platform
 Handler = Callable[[Any, Any], Any]
 
 _OPTIONS = {*OPTIONS, "covey-timeout", "covey-retry-id", "covey-trace"}
+_UNFINISHED = ("waiting", "running")
 
 
 @dataclass
@@ -43,6 +44,8 @@ class Call:
     key: str | None = None
     dedup: str | None = None
     replace: bool = False
+    unique: str | None = None
+    after: str | None = None
     delay: float = 0
     attributes: dict[str, str] = field(default_factory=dict)
     status: str = "waiting"
@@ -56,12 +59,17 @@ class Call:
     _output: Reply = field(default=Reply(), repr=False)
     _waits: int = field(default=0, repr=False)  # how many waits its handler has in progress
     _is_deleted: bool = field(default=False, repr=False)  # Its result is gone, but its group still counts it.
+    _followed: str = field(default="", repr=False)  # the attribute covey-after, once the call no longer waits for that group
 
     def _cancel(self) -> None:
         if self.status == "running":
             self.cancelling = True
         else:
             self.status = "cancelled"
+
+    def _held_for(self) -> str | None:
+        """Return the group for which the call still waits, if any."""
+        return self.after if self.status == "waiting" and not self._followed else None
 
     def _is_known(self) -> bool:
         return not self._is_deleted or self.status == "failed"  # A dead letter stays.
@@ -77,7 +85,7 @@ class Cluster:
 
     functions maps names to handlers, or lists names whose calls the test will not run. sources lists queues, tables and
     the like. It refuses other names, and whatever exceeds a cluster's default limits. A submitted call runs once, when
-    the test calls run or waits for it. Delays take no time.
+    the test calls run or waits for it. Delays take no time. A call with after runs its group first. Schedules are stored, and never run.
 
     It also knows every task that the program has declared. With eager, each call of a task runs before its submission
     returns, and no dedup drops it. The submission raises the task's exception, so that a test sees it.
@@ -100,6 +108,9 @@ class Cluster:
         self._sources = set(sources)
         self._by_id: dict[str, Call] = {}
         self._by_dedup: dict[tuple[str, str], Call] = {}
+        self._by_unique: dict[tuple[str, str], Call] = {}
+        self._held: list[Call] = []  # the calls that may still wait for a group
+        self._schedules: dict[str, dict[str, Any]] = {}  # by function and key
         self._lock = threading.RLock()  # never held while a handler runs
         self._ended = threading.Condition(self._lock)
 
@@ -117,6 +128,8 @@ class Cluster:
     def call(self, op: str, target: str, body: bytes, content_type: str, context: Any, options: Sequence[tuple[str, str]] = ()) -> Reply:
         """Serve one operation of the SDK."""
         request = Reply(body, content_type, dict(options))
+        with self._lock:
+            self._release()
         if op == "invoke":
             return self._invoke(target, request)
         if op in ("status", "group") and "covey-wait" in request.attributes:
@@ -173,6 +186,8 @@ class Cluster:
             key=given.get("covey-key") or None,
             dedup=given.get("covey-dedup") or None,
             replace="covey-replace" in given,
+            unique=given.get("covey-unique") or None,
+            after=given.get("covey-after") or None,
             delay=int(given.get("covey-delay", 0)) / 1000,
             attributes={name: value for name, value in given.items() if name not in _OPTIONS},
             _input=request,
@@ -208,21 +223,62 @@ class Cluster:
             _limit("the payload", len(request), _MAX_BODY)
             is_plain = not (call.group or call.replace or call.delay) and call.priority == "normal"
             _require(is_plain or target.startswith("queue/"), "only a queue takes a delay, a group, a priority or replace")
-        if call.dedup and not self._runs_at_once(target):
-            scope = target.partition(":")[0], call.dedup
-            earlier = self._by_dedup.get(scope)
-            is_taken = earlier and earlier.status != "cancelled" and not earlier.cancelling
-            if earlier and is_taken and not call.replace:
-                return earlier.id, True
-            if earlier and earlier.status == "waiting":
-                earlier.status, earlier.replaced_by = "cancelled", call.id
-            self._by_dedup[scope] = call
+        if original := self._claim_keys(call):
+            return original.id, True
         if op == "send":
             self.sent.append(call)
         else:
             self.calls.append(call)
             self._by_id[call.id] = call
+        if call.after:
+            self._held.append(call)
         return call.id, False
+
+    def _claim_keys(self, call: Call) -> Call | None:
+        """Give a call its dedup and its unique, or return the earlier call of which it is a duplicate."""
+        name = call.target.partition(":")[0]
+        dedup = None if self._runs_at_once(call.target) else call.dedup
+        earlier, holder = self._by_dedup.get((name, dedup or "")), self._by_unique.get((name, call.unique or ""))
+        is_taken = earlier and earlier.status != "cancelled" and not earlier.cancelling
+        if is_taken and not call.replace:
+            return earlier
+        if holder and holder.status in _UNFINISHED and not holder.cancelling:
+            return holder
+        if earlier and earlier.status == "waiting":
+            earlier.status, earlier.replaced_by = "cancelled", call.id
+        if dedup:
+            self._by_dedup[name, dedup] = call
+        if call.unique:
+            self._by_unique[name, call.unique] = call
+        return None
+
+    def _release(self) -> None:
+        """Give the calls that wait for a finished group its counts. This runs before anything can add to the group again."""
+        self._held = [call for call in self._held if call._held_for()]
+        for group in {call.after for call in self._held}:
+            if not any(call.group == group and call.status in _UNFINISHED and call._held_for() != group for call in self.calls):
+                self._follow([call for call in self._held if call.after == group])
+
+    def _follow(self, calls: list[Call]) -> None:
+        """End the wait of calls with the same after."""
+        text = "{succeeded} {failed} {cancelled} {group}".format_map(self._group(calls[0].after or "", None))
+        for call in calls:
+            call._followed = text
+
+    def _schedule(self, target: str, request: Reply) -> None:
+        self._need("submit", target)
+        spec = request.json()
+        self._schedules_of(target)[spec["key"]] = spec
+
+    def _unschedule(self, target: str, request: Reply) -> None:
+        if self._schedules_of(target).pop(request.attributes["covey-key"], None) is None:
+            raise NotFound(f"{target} has no such schedule")
+
+    def _list_schedules(self, target: str, _: object) -> Any:
+        return {"items": [spec for _, spec in sorted(self._schedules_of(target).items())]}
+
+    def _schedules_of(self, target: str) -> dict[str, Any]:
+        return self._schedules.setdefault(target.partition(":")[0], {})
 
     def _submit_all(self, target: str, request: Reply, context: Any) -> Any:
         self._need("submit", target)
@@ -272,6 +328,8 @@ class Cluster:
         status.update(function=call.target.partition(":")[0], group=call.group or "", accepted=call.accepted.isoformat())
         if call.status == "waiting" and call.delay:
             status["wait_reason"] = "delayed"
+        if call._held_for():
+            status.update(wait_reason="delayed", after=call.after)
         if call.error is not None:
             status["error"] = {"errorType": call.error.type, "errorMessage": call.error.message, "stackTrace": call.error.stack.splitlines()}
             status.update(error_type=call.error.type, final=call.error.final)
@@ -279,7 +337,7 @@ class Cluster:
 
     def _cancel(self, id_: str, _: object = None) -> None:
         call = self._find(id_)
-        if call.status not in ("waiting", "running"):
+        if call.status not in _UNFINISHED:
             raise NotFound(f"call {id_} has ended")
         call._cancel()
 
@@ -306,7 +364,7 @@ class Cluster:
 
     def _cancel_calls(self, _: str, request: Reply) -> Any:
         _require(request.json(), "the selector must not be empty")
-        calls = self._selected(request, "waiting", "running")
+        calls = self._selected(request, *_UNFINISHED)
         for call in calls:
             call._cancel()
         return {"affected": len(calls)}
@@ -325,11 +383,14 @@ class Cluster:
         return {"affected": len(calls)}
 
     def _wait(self, op: str, target: str, request: Reply, context: Any) -> Any:
-        """Serve a wait for a call or a group. Handlers that wait for their own group do not wait for each other."""
+        """Serve a wait for a call or a group. Handlers that wait for their own group wait neither for each other nor for the calls that follow it."""
         own = self._by_id.get(context.request_id) if context else None
 
         def wanted(call: Call) -> bool:
-            return call.id == target if op == "status" else call.group == target and not (own and call._waits)
+            if op == "status":
+                return call.id == target
+            waits_too = own and (call._waits or call._held_for() == own.group == target)
+            return call.group == target and not waits_too
 
         waiter = own or Call("", "", None)
         waiter._waits += 1
@@ -341,11 +402,8 @@ class Cluster:
             waiter._waits -= 1
 
     def _finish(self, wanted: Callable[[Call], bool], request: Reply) -> None:
-        """Run the wanted calls and those that their keys put first. Then wait for those that another thread runs."""
-        with self._lock:
-            last = {(call.target, call.key): n for n, call in enumerate(self.calls) if call.key and wanted(call)}
-            earlier = {call.id for n, call in enumerate(self.calls) if n < last.get((call.target, call.key or ""), 0)}
-        self._run_all(lambda call: wanted(call) or call.id in earlier, 10_000)
+        """Run the wanted calls and those that they wait for. Then wait for those that another thread runs."""
+        self._run_all(wanted, 10_000)
         with self._lock:
             seconds = int(request.attributes["covey-wait"]) / 1000
             self._ended.wait_for(lambda: not any(wanted(call) and call.status == "running" for call in self.calls), seconds)
@@ -368,12 +426,14 @@ class Cluster:
         return count
 
     def _due(self, wanted: Callable[[Call], bool]) -> list[Call]:
-        """Return the waiting calls that no earlier one of their key holds up, by delay and then by priority."""
+        """Return the needed calls that neither a group nor an earlier call of their key holds up, by delay and then by priority."""
+        self._release()
+        unfinished = [call for call in self.calls if call.status in _UNFINISHED]
+        needed = _needed(unfinished, wanted)
         heads: dict[object, Call] = {}
-        for call in self.calls:
-            if call.status in ("waiting", "running"):
-                heads.setdefault((call.target, call.key) if call.key else call.id, call)
-        due = [call for call in heads.values() if call.status == "waiting" and wanted(call)]
+        for call in unfinished:
+            heads.setdefault(_lane(call), call)
+        due = [call for call in heads.values() if call.status == "waiting" and call.id in needed and not call._held_for()]
         return sorted(due, key=lambda call: (call.delay, PRIORITIES.index(call.priority)))
 
     def _handler_of(self, call: Call) -> Handler:
@@ -385,6 +445,8 @@ class Cluster:
 
     def _execute(self, call: Call, handler: Handler) -> None:
         call.attempts += 1
+        if call.after and not call._followed:  # An eager call does not wait, so it gets the counts so far.
+            self._follow([call])
         try:
             if _is_task(handler) and not _bridge.has_loop():  # This thread has the test's database transaction.
                 call._output = contextvars.Context().run(_answer, call, handler)
@@ -400,13 +462,31 @@ class Cluster:
             self._ended.notify_all()
 
 
+def _lane(call: Call) -> object:
+    """Calls with the same lane run in order."""
+    return (call.target, call.key) if call.key else call.id
+
+
+def _needed(calls: list[Call], wanted: Callable[[Call], bool]) -> set[str]:
+    """Return the ids of the wanted calls, and of all that must end first because of a key or an after."""
+    needed: set[str] = set()
+    found = {call.id for call in calls if wanted(call)}
+    while found != needed:
+        needed = found
+        last = {_lane(call): n for n, call in enumerate(calls) if call.id in needed}
+        groups = {call._held_for() for call in calls if call.id in needed} - {None}
+        found = {call.id for n, call in enumerate(calls) if n <= last.get(_lane(call), -1) or call.group in groups}
+    return needed
+
+
 def _is_task(handler: object) -> bool:
     return _host._is(handler, f"{__package__}._tasks", "Task")
 
 
 def _answer(call: Call, handler: Any) -> Reply:
     given = call._input
-    attributes = {**call.attributes, "covey-group": call.group} if call.group else call.attributes
+    asserted = {"covey-group": call.group, "covey-after": call._followed}
+    attributes = {**call.attributes, **{name: value for name, value in asserted.items() if value}}
     context = Context(call.id, function=call.target, content_type=given.content_type, attributes=attributes, payload=bytes(given))
     context.trace = given.attributes.get("covey-trace", "")
     _current.set(context)

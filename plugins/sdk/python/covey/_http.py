@@ -46,6 +46,7 @@ class Exchange:
     on_stall: Callable[[IO], Coroutine[Any, Any, None]] | None = None
     tls: ssl.SSLContext | None = None
     sent: bool = False  # Until this is set, the server cannot have acted.
+    resent: bool = False  # If a connection breaks, aiohttp itself repeats a request whose method is idempotent.
     moved: float = 0  # when a byte last did
 
     def left(self, limit: float) -> float:

@@ -61,7 +61,7 @@ class _Call:
         options, size = operation.options, len(operation.body)
         is_alone = size > MAX_BODY or "covey-retry-id" in options
         self.cost = MAX_BYTES if is_alone else _FIELD_BYTES + size + sum(map(len, options)) + sum(map(len, options.values()))
-        self.keys = [key for key in (options.get("covey-key"), options.get("covey-dedup")) if key]
+        self.keys = [key for key in map(options.get, ("covey-key", "covey-dedup", "covey-unique")) if key]
         self.batch: _Batch | None = None
 
 
@@ -74,7 +74,7 @@ class _Batch:
         self.outcomes: dict[_Call, Reply | Error] | None = None
         self.cost, self.deadline = 0, first.operation.deadline
         self.trace = first.operation.trace  # A request has only one.
-        self.keys: set[str] = set()  # ordering keys and idempotency keys, with which a later call must not overtake
+        self.keys: set[str] = set()  # ordering, idempotency and unique keys, with which a later call must not overtake
         self.previous = previous  # the batch that it lingers for
         self.due = time.monotonic() + _LINGER
 

@@ -4,6 +4,7 @@ import functools
 import io
 import json
 import os
+import re
 import sys
 import time
 from base64 import b64decode
@@ -130,11 +131,24 @@ def _delay_millis(delay):
     return _millis(max(delay.timestamp() - time.time(), 0))
 
 
+def _moment(text):
+    """Convert a time of the API to an aware datetime, or return None without one."""
+    if not text:
+        return None
+    from datetime import datetime
+
+    # Before Python 3.11, fromisoformat takes no Z, and a fraction only with three or six digits.
+    return datetime.fromisoformat(re.sub(r"\.(\d+)", lambda found: "." + found[1][:6].ljust(6, "0"), text).replace("Z", "+00:00"))
+
+
 def _call_options(
-    attributes: object, *, group: object, priority: object, key: object, delay: object, dedup: object = None, replace: bool = False
+    attributes: object, *, group: object, priority: object, key: object, delay: object, dedup: object = None, replace: bool = False,
+    unique: object = None, after: object = None,
 ) -> list[tuple[str, str]]:
     """Return the attribute pairs of a submitted call or an event."""
     pairs = _options(attributes, priority=priority, key=key, dedup=dedup, delay=_delay_millis(delay), replace="true" if replace else None)
+    if unique is not None or after is not None:
+        pairs += _options(None, unique=unique, after=after)
     if group is not None:
         pairs.append(("covey-no-group", "true") if group == "" else ("covey-group", str(group)))
     return pairs
@@ -407,7 +421,7 @@ class Operations:
 
     def _submit(
         self, name, payload=None, *, group=None, priority=None, key=None, dedup=None, replace=False, delay=None, attributes=None, timeout=None, retry_id=None,
-        tx=None,
+        tx=None, unique=None, after=None,
     ):
         """Invoke a function asynchronously and return its CallID once it is persisted.
 
@@ -418,6 +432,8 @@ class Operations:
         key: calls with the same key run in order, one at a time.
         dedup: further calls with the same id are dropped for ten minutes, unless this one is cancelled. They get this call's id, with duplicate set.
         replace: take the place of the waiting call with the same dedup instead.
+        unique: while the function has a waiting or running call with this key, return that call's id, with duplicate set.
+        after: a group. The call begins when that group has no unfinished call, and finds its counts in context.after.
         delay: the seconds, or the timedelta, before the call may begin. An aware datetime names that moment instead.
         timeout: the seconds after which submit gives up. Outside a function, the default is ten seconds without progress.
         retry_id: that of an earlier submit's error. The cluster then stores the call only if it has not yet.
@@ -426,7 +442,7 @@ class Operations:
 
         NotStarted means that the call is not stored, and an Error of the type OutcomeUnknown that it may be.
         """
-        options = _call_options(attributes, group=group, priority=priority, key=key, delay=delay, dedup=dedup, replace=replace)
+        options = _call_options(attributes, group=group, priority=priority, key=key, delay=delay, dedup=dedup, replace=replace, unique=unique, after=after)
         if _joins(tx, name):
             from ._outbox import submit_one
 

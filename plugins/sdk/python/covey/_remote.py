@@ -15,7 +15,7 @@ from typing import Any
 from urllib.parse import parse_qsl, quote, urlencode
 
 from . import _merge, _settings
-from ._errors import Conflict, Error, NotStarted, Timeout, status_error
+from ._errors import Conflict, Error, NotFound, NotStarted, Timeout, status_error
 from ._host import Reply, _app_of, receipt
 from ._http import IO, LARGE, Blocking, Response, run
 from ._options_gen import MAX_BODY, OPTIONS, PACKED_TYPE
@@ -268,6 +268,25 @@ class _Operation:
     async def _cancel(self) -> Reply:
         await self._perform(Request("DELETE", self._path("invocations", self.target), repeat="safe"))
         return Reply()
+
+    def _schedules_path(self, **query: object) -> str:
+        return self._path("functions", self._function()[0], "schedules", **query)
+
+    async def _schedule(self) -> Reply:
+        body = json.dumps({**json.loads(self.body), "qualifier": self._function()[1]}).encode()
+        return Reply((await self._perform(Request("PUT", self._schedules_path(), body, {"Content-Type": "application/json"}, "safe"))).body)
+
+    async def _unschedule(self) -> Reply:
+        request = Request("DELETE", self._schedules_path(key=self.options["covey-key"]), repeat="safe")
+        try:
+            await self._perform(request)
+        except NotFound:
+            if not request.lost:  # Otherwise the attempt whose answer was lost may have deleted it.
+                raise
+        return Reply()
+
+    async def _list_schedules(self) -> Reply:
+        return Reply((await self._perform(Request("GET", self._schedules_path(marker=self.options.get("covey-after"))))).body)
 
     def _selector(self) -> Any:
         """Return the selector in the body, and switch to the app that its function names."""

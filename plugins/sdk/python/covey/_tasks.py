@@ -7,7 +7,7 @@ import functools
 import inspect
 import math
 import sys
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from types import GenericAlias
 from typing import Any
 
@@ -18,10 +18,13 @@ from ._host import CallID
 from ._middleware import Submission
 from ._options_gen import PRIORITIES
 from ._parameters import Parameters
+from ._schedules import Schedule, Schedules, checked_key, spec_of
 
 _declared: list[Task] = []
 
-_OPTIONS = frozenset(("group", "priority", "key", "dedup", "replace", "delay", "attributes", "timeout", "retry_id", "tx", "client"))
+_OF_SCHEDULED_CALLS = ("group", "priority", "key", "unique")
+_OF_SUBMISSIONS_ONLY = ("dedup", "replace", "delay", "after", "timeout", "retry_id")
+_OPTIONS = frozenset((*_OF_SCHEDULED_CALLS, *_OF_SUBMISSIONS_ONLY, "attributes", "zone", "tx", "client"))
 # The settings, which are the fields of Task in plugins/frame/task.go.
 _DURATIONS = ("timeout", "min_backoff", "max_backoff", "max_age")
 _COUNTS = ("attempts", "max_concurrency", "group_max_concurrency")
@@ -94,7 +97,7 @@ class Task:
         return f"<covey.Task {self.name}>"
 
     def options(self, **options: Any) -> Task:
-        """Return this task with options for its submissions: those of covey.submit, and client, which is a Client to submit with."""
+        """Return this task with the options of covey.submit or covey.schedule, and with client, which is a Client to use."""
         unknown = options.keys() - _OPTIONS
         if unknown:
             raise TypeError(f"options() got an unexpected keyword argument {min(unknown)!r}")
@@ -133,6 +136,57 @@ class Task:
         with _middleware.submitting(submission):
             options = await _aall_options(submission)
             return await client.asubmit_all(self.name, self._payloads(submission), each=_in_order(each, submission), **options)
+
+    def schedule(self, key: str, cron: str, /, *args: Any, **kwargs: Any) -> None:
+        """Create or replace the task's schedule with a key, as covey.schedule does. The arguments are checked as in submit.
+
+        Inside Django's atomic(), this happens after the commit. With the option tx=False, it happens at once.
+        """
+        schedules, spec = self._schedules(), self._spec(key, cron, self.bind(*args, **kwargs))
+        if not _atomic.defer(self.name, self._options, key, lambda: schedules.put(spec)):
+            schedules.put(spec)
+
+    async def aschedule(self, key: str, cron: str, /, *args: Any, **kwargs: Any) -> None:
+        """The async version of schedule."""
+        schedules, spec = self._schedules(), self._spec(key, cron, self.bind(*args, **kwargs))
+        if not await _atomic.adefer(self.name, self._options, key, lambda: schedules.put(spec)):
+            await schedules.aput(spec)
+
+    def unschedule(self, key: str) -> bool:
+        """Delete the task's schedule with a key, and return whether there was one.
+
+        Inside Django's atomic(), this returns True, and deletes the schedule after the commit.
+        """
+        schedules, key = self._schedules(), checked_key(key)
+        return _atomic.defer(self.name, self._options, key, lambda: schedules.delete(key)) or schedules.delete(key)
+
+    async def aunschedule(self, key: str) -> bool:
+        """The async version of unschedule."""
+        schedules, key = self._schedules(), checked_key(key)
+        return await _atomic.adefer(self.name, self._options, key, lambda: schedules.delete(key)) or await schedules.adelete(key)
+
+    def schedules(self) -> Iterator[Schedule]:
+        """Yield the schedules that programs have made for the task, with their arguments, in the order of their keys."""
+        return self._schedules().each()
+
+    def aschedules(self) -> AsyncIterator[Schedule]:
+        """The async version of schedules."""
+        return self._schedules().aeach()
+
+    def _schedules(self) -> Schedules:
+        tx = self._options.get("tx")
+        if tx is not None and tx is not False:
+            raise TypeError("only a submission can be part of a transaction, so a schedule takes no tx")
+        client = self._options.get("client") or _module_client
+        return client._schedules_of(self.name, self._parameters().arguments)
+
+    def _spec(self, key: str, cron: str, arguments: Arguments) -> bytes:
+        given = self._options
+        for name in _OF_SUBMISSIONS_ONLY:
+            if given.get(name):
+                raise TypeError(f"a schedule cannot have the option {name}; it takes zone, attributes, {', '.join(_OF_SCHEDULED_CALLS)}")
+        options = {name: given.get(name) for name in _OF_SCHEDULED_CALLS}
+        return spec_of(key, cron, self._parameters().payload(arguments), given.get("zone"), given.get("attributes"), options)
 
     def _prepare(self, calls: Iterable[Arguments]) -> tuple[Any, Submission]:
         """Return the client to submit with, and what the middleware sees."""

@@ -136,7 +136,8 @@ class Transport:
                     node.fail(began)
                 code = "untrusted" if isinstance(err, Untrusted) else "unavailable"
                 problem = {"code": code, "detail": f"{node.base}: {err}", "resend": "if_idempotent" if exchange.sent else "safe"}
-            if problem["resend"] == "if_idempotent" and request.repeat != "reads":
+            may_have_run = problem["resend"] == "if_idempotent" or exchange.resent
+            if may_have_run and request.repeat != "reads":
                 request.lost = request.lost or problem["detail"]
             pause = problem.get("retry_after", 0)
             if problem["code"] == "draining" and len(self._nodes) > 1:

@@ -26,6 +26,7 @@ from ._context import current
 from ._errors import NotFound
 from ._host import decode_payload
 from ._parameters import signature_of
+from ._platform import _moment
 from ._tasks import Task
 
 __all__ = ["TaskBackend"]
@@ -158,10 +159,8 @@ def _set(result: Any, **fields: Any) -> None:
 
 
 def _time(text: str | None) -> datetime | None:
-    if not text:
-        return None
-    moment = datetime.fromisoformat(re.sub(r"\.(\d+)", lambda found: "." + found[1][:6].ljust(6, "0"), text).replace("Z", "+00:00"))
-    return moment if settings.USE_TZ else timezone.make_naive(moment)
+    moment: datetime | None = _moment(text)
+    return moment if moment is None or settings.USE_TZ else timezone.make_naive(moment)
 
 
 def _reported_error(call: dict[str, Any]) -> Any:

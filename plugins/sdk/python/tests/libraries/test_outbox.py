@@ -158,6 +158,11 @@ class Rows(unittest.TestCase):
         want = {"group": "acme", "priority": "low", "order_key": "k\0", "dedup": "d", "replace": True, "delay_ms": 2000, "attributes": {"n": "1"}}
         self.assertEqual(take(), [(call, "default", "ship", {**JSON, **want}, b'{"order":7}')])
 
+    def test_unique_and_after(self):
+        ship.options(tx=self.tx, unique="u", after="g").submit(7)
+        covey.submit_all("f", [1], after="g", each=lambda _: {"unique": "u"}, tx=self.tx)
+        self.assertEqual([row[3] for row in take()], [{**JSON, "unique": "u", "after": "g"}] * 2)
+
     def test_bytes_have_the_type_of_an_ordinary_submission(self):
         covey.submit("f", b"{}", tx=self.tx)
         self.assertEqual(take()[0][3], {"content_type": _host.BYTES_PAYLOAD})
@@ -198,6 +203,7 @@ class Rows(unittest.TestCase):
 
     def test_an_invalid_call_inserts_nothing_and_spares_the_transaction(self):
         invalid = [{"priority": "top"}, {"replace": True}, {"group": ".."}, {"key": "k" * 4097}, {"delay": 367 * 86400}]
+        invalid += [{"unique": "k" * 4097}, {"unique": "u", "dedup": "d", "replace": True}, {"after": ".."}]
         with self.tx.transaction():
             for options in invalid:
                 with self.subTest(options), self.assertRaises(covey.Error):
@@ -220,9 +226,20 @@ class Rows(unittest.TestCase):
 
 
 class Node(http.server.BaseHTTPRequestHandler):
-    """Notes the ids of the calls that it gets, and refuses a call with the group "refused"."""
+    """Notes the calls and the changes of schedules that it gets, and refuses those with the group "refused"."""
 
     ids = []
+    calls = []
+    changes = []  # of schedules
+
+    def do_PUT(self):
+        spec = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        self.changes.append(spec["key"])
+        self.answer(400 if spec.get("group") == "refused" else 200, {})
+
+    def do_DELETE(self):
+        self.changes.append(urlsplit(self.path).query)
+        self.answer(200, {})
 
     def do_POST(self):
         body = self.rfile.read(int(self.headers["Content-Length"]))
@@ -232,8 +249,12 @@ class Node(http.server.BaseHTTPRequestHandler):
             calls = [{"id": self.headers["X-Covey-Request-Id"]}]
         refused = [{"id": call["id"], "reason": "no"} for call in calls if call.get("group") == "refused"]
         self.ids += [call["id"] for call in calls if call.get("group") != "refused"]
-        answer = json.dumps({"id": calls[0]["id"], "refused": refused}).encode()
-        self.send_response(202)
+        self.calls += calls
+        self.answer(202, {"id": calls[0]["id"], "refused": refused})
+
+    def answer(self, status, value):
+        answer = json.dumps(value).encode()
+        self.send_response(status)
         self.send_header("X-Covey-Request-Id", self.headers["X-Covey-Request-Id"])
         self.send_header("Content-Length", str(len(answer)))
         self.end_headers()
@@ -278,6 +299,27 @@ class Django(unittest.TestCase):
             Node.ids.clear()
             with self.assertNoLogs("covey"):
                 self.assertEqual((self.submit_with_rollbacks(using), take()), (Node.ids, []))
+
+    def test_unique_and_after_wait_for_the_commit(self):
+        with transaction.atomic("sqlite"):
+            self.ship.options(unique="u", after="g").submit(1)
+        self.assertEqual((Node.calls[-1]["unique"], Node.calls[-1]["after"]), ("u", "g"))
+
+    def test_a_tasks_schedules_change_on_commit(self):
+        for rolls_back in True, False:
+            Node.changes.clear()
+            with transaction.atomic():
+                self.ship.schedule("a", "0 6 * * *", 1)
+                async_to_sync(self.ship.aschedule)("b", "0 6 * * *", 2)
+                self.assertTrue(self.ship.unschedule("c") and async_to_sync(self.ship.aunschedule)("d"))
+                self.ship.options(tx=False).schedule("at once", "0 6 * * *", 3)
+                transaction.set_rollback(rolls_back)
+            self.assertEqual((Node.changes, take()), (["at once"] if rolls_back else ["at once", "a", "b", "key=c", "key=d"], []))
+
+    def test_a_schedule_that_is_refused_after_the_commit_is_logged(self):
+        with self.assertLogs("covey", "ERROR") as logs, transaction.atomic():
+            self.ship.options(group="refused").schedule("nightly", "0 6 * * *", 1)
+        self.assertIn("the schedule 'nightly' of ship", logs.output[0])
 
     def test_an_outbox_is_noticed_once_it_exists(self):
         _atomic._with_outbox.clear()
