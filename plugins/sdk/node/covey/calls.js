@@ -295,7 +295,7 @@ class Group extends Selection {
 	}
 }
 
-/** @type {(client: Fields, name: string) => Record<string, (subject: unknown, options?: Options) => unknown>} */
+/** @type {(client: Fields, name: string) => Record<string, (...args: any[]) => unknown>} */
 function newFunction(client, name) {
 	const app = /@([^:]+)/.exec(name)?.[1];
 	return {
@@ -305,7 +305,10 @@ function newFunction(client, name) {
 		status: (id) => client.status(id, { app }),
 		wait: (id, options) => client.wait(id, { ...options, app }),
 		cancel: (id) => client.cancel(id, { app }),
+		schedule: (key, cron, payload, options) => client.schedule(name, key, cron, payload, options),
+		unschedule: (key) => client.unschedule(name, key),
+		schedules: () => client.schedules(name),
 	};
 }
 
-module.exports = { Group, Selection, cancel, checkList, newFunction, status, submitAll, wait };
+module.exports = { Group, Selection, asJSON, askJSON, cancel, checkList, newFunction, nothing, status, submitAll, wait };

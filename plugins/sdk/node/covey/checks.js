@@ -13,11 +13,14 @@ const maxBody = 6 << 20; // the default of --max-body, and the limit of an outbo
  * Refuses what wire.CallOptions.Validate does. The conformance suite compares the two.
  * @param {Fields} call
  */
-function checkCall({ target, group = 'none', priority, key = '', dedup = '', replace, delay }) {
-	demand(Buffer.byteLength(group) <= maxGroup, `a group's name can have at most ${maxGroup} bytes`);
-	demand(!/^\.\.?$|^ | $|\p{Cc}/u.test(group), `a group cannot have the name ${JSON.stringify(group)}`);
+function checkCall({ target, group = '', after = '', priority, key = '', dedup = '', unique = '', replace, delay }) {
+	for (const name of [group, after]) {
+		demand(Buffer.byteLength(name) <= maxGroup, `a group's name can have at most ${maxGroup} bytes`);
+		demand(!/^\.\.?$|^ | $|\p{Cc}/u.test(name), `a group cannot have the name ${JSON.stringify(name)}`);
+	}
 	demand(priorities.includes(priority), `the priority must be high, normal or low, not ${priority}`);
-	demand(Math.max(Buffer.byteLength(key), Buffer.byteLength(dedup)) <= maxKey, `key and dedup can have at most ${maxKey} bytes`);
+	demand([key, dedup, unique].every((text) => Buffer.byteLength(text) <= maxKey), `key, dedup and unique can have at most ${maxKey} bytes`);
+	demand(!replace || unique === '', 'a call cannot have both replace and unique');
 	demand(!replace || dedup !== '', 'replace needs dedup, which says what to replace');
 	const most = /:\d+$/.test(target) ? maxVersionDelayMillis : maxDelayMillis;
 	demand(delay <= most, `the delay can be at most ${most / day} days`);

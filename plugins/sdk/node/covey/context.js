@@ -32,6 +32,7 @@ class Context {
 		this.depth = fields.depth ?? 0;
 		this.attributes = fields.attributes ?? {};
 		this.group = fields.group ?? this.attributes['covey-group'] ?? '';
+		this.after = fields.after ?? endedOf(this.attributes['covey-after']);
 		this.#inputFile = fields.inputFile;
 		this.#payload = fields.inputFile ? undefined : fields.payload;
 		this.response = { contentType: '', status: 0, attributes: [] };
@@ -137,6 +138,12 @@ class Context {
 	setAttribute(name, value) {
 		this.response.attributes.push([String(name), String(value)]);
 	}
+}
+
+// endedOf parses the attribute that plugins/frame/after.go describes.
+function endedOf(text) {
+	const found = text && /^(\d+) (\d+) (\d+) (.*)$/s.exec(text);
+	return found ? { group: found[4], succeeded: Number(found[1]), failed: Number(found[2]), cancelled: Number(found[3]) } : undefined;
 }
 
 function current() {

@@ -18,6 +18,9 @@ function isOwn(context, op, target) {
 	case 'invoke':
 	case 'submit':
 	case 'submit-all':
+	case 'schedule':
+	case 'unschedule':
+	case 'list-schedules':
 		return shared.tasks?.has(target) ?? false;
 	case 'status':
 	case 'result':

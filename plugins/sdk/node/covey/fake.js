@@ -15,6 +15,10 @@ const shared = require('./shared.js');
  * @typedef {Record<string, any>} Fields
  * @typedef {(event: any, context: any) => unknown} Handler
  * @typedef {{ body: Buffer, contentType: string, options: Fields }} Request
+ * @typedef {{
+ *   call: Fields, request: Request, accepted: Date, output?: Reply, ended?: Promise<void>, waits: number, isDeleted?: boolean,
+ *   after?: import('./index.js').Ended,
+ * }} CallRecord
  */
 
 class FakeCluster {
@@ -29,10 +33,22 @@ class FakeCluster {
 	#handlers;
 	#sources;
 	#stores = new Stores();
-	/** @type {Map<string, { call: Fields, request: Request, accepted: Date, output?: Reply, ended?: Promise<void>, waits: number, isDeleted?: boolean }>} */
+	/** @type {Map<string, CallRecord>} */
 	#records = new Map();
 	/** @type {Map<string, Fields>} */
 	#byDedup = new Map();
+	/** @type {Map<string, Fields>} */
+	#byUnique = new Map();
+	/**
+	 * The calls that wait for a group.
+	 * @type {Set<Fields>}
+	 */
+	#held = new Set();
+	/**
+	 * The schedules, by function and key.
+	 * @type {Map<string, Fields>}
+	 */
+	#schedules = new Map();
 
 	/** @param {{ functions?: Record<string, Handler> | string[], sources?: string[] }} options */
 	constructor({ functions = [], sources = [] } = {}) {
@@ -53,6 +69,7 @@ class FakeCluster {
 	/** @type {(context: any, op: string, target: string, body: Uint8Array, extras: import('./remote.js').Extras) => Promise<Reply>} */
 	async ask(context, op, target, body, { contentType = '', attributes = [] }) {
 		const request = { body: Buffer.from(body), contentType, options: Object.fromEntries(attributes) };
+		this.#release();
 		if ('covey-wait' in request.options) {
 			return withJSON(await this.#wait(context, op, target));
 		}
@@ -81,6 +98,19 @@ class FakeCluster {
 			return withJSON(null);
 		case 'group':
 			return withJSON(this.#counts(target));
+		case 'schedule': {
+			this.#need('submit', target);
+			const spec = JSON.parse(request.body.toString());
+			this.#schedules.set(scopeOf(target, spec.key), spec);
+			return withJSON(spec);
+		}
+		case 'unschedule':
+			if (!this.#schedules.delete(scopeOf(target, request.options['covey-key']))) {
+				throw platformError('NotFound', `${target} has no such schedule`);
+			}
+			return withJSON(null);
+		case 'list-schedules':
+			return withJSON({ items: sortedWithin(this.#schedules, scopeOf(target, '')).map(([, spec]) => spec) });
 		case 'list-calls':
 			return withJSON({ items: this.#selected(request).map((call) => this.#status(call.id)) });
 		case 'cancel-calls':
@@ -146,6 +176,7 @@ class FakeCluster {
 			id: `call-${this.#records.size + 1}`, target, payload: payloadOf(request),
 			group: options['covey-group'] || undefined, priority: options['covey-priority'] || 'normal', key: options['covey-key'] || undefined,
 			dedup: options['covey-dedup'] || undefined, replace: 'covey-replace' in options, delay: Number(options['covey-delay'] ?? 0),
+			unique: options['covey-unique'] || undefined, after: options['covey-after'] || undefined,
 			attributes: withoutOptions(options), status: 'waiting', attempts: 0,
 		};
 		checkCall(call);
@@ -180,18 +211,71 @@ class FakeCluster {
 			const isPlain = !(call.group || call.replace || call.delay) && call.priority === 'normal';
 			demand(isPlain || target.startsWith('queue/'), 'only a queue takes a delay, a group, a priority or replace');
 		}
-		if (call.dedup && !this.#runsAtOnce(call)) { // Otherwise one test would drop the calls of the next.
-			const scope = `${functionOf(target)}:${call.dedup}`;
-			const earlier = this.#byDedup.get(scope);
-			const isTaken = earlier && earlier.status !== 'cancelled' && !earlier.cancelling;
-			if (isTaken && !call.replace) {
-				return { id: earlier.id, duplicate: true };
-			}
-			this.#change(earlier ? [earlier] : [], ['waiting'], { status: 'cancelled', replacedBy: call.id });
-			this.#byDedup.set(scope, call);
+		const original = this.#claimKeys(call);
+		if (original) {
+			return { id: original.id, duplicate: true };
 		}
 		(op === 'send' ? this.sent : this.calls).push(call);
+		if (call.after) {
+			this.#held.add(call);
+		}
 		return { id: call.id, duplicate: false };
+	}
+
+	/**
+	 * Gives a call its dedup and its unique, or returns the earlier call of which it is a duplicate.
+	 * @type {(call: Fields) => Fields | undefined}
+	 */
+	#claimKeys(call) {
+		const dedup = call.dedup && !this.#runsAtOnce(call) && scopeOf(call.target, call.dedup); // Otherwise one test would drop the calls of the next.
+		const unique = call.unique && scopeOf(call.target, call.unique);
+		const [earlier, holder] = [this.#byDedup.get(dedup), this.#byUnique.get(unique)];
+		const isTaken = earlier && earlier.status !== 'cancelled' && !earlier.cancelling;
+		if (isTaken && !call.replace) {
+			return earlier;
+		}
+		if (holder && isUnfinished(holder) && !holder.cancelling) {
+			return holder;
+		}
+		if (dedup) {
+			this.#change(earlier ? [earlier] : [], ['waiting'], { status: 'cancelled', replacedBy: call.id });
+			this.#byDedup.set(dedup, call);
+		}
+		if (unique) {
+			this.#byUnique.set(unique, call);
+		}
+		return undefined;
+	}
+
+	/**
+	 * Returns the group for which a call still waits, if any.
+	 * @type {(call: Fields) => string | undefined}
+	 */
+	#heldFor(call) {
+		return this.#held.has(call) && call.status === 'waiting' ? call.after : undefined;
+	}
+
+	/** Gives the calls that wait for a finished group its counts. This runs before anything can add to the group again. */
+	#release() {
+		const held = [...this.#held].filter((call) => this.#heldFor(call));
+		this.#held = new Set(held);
+		for (const group of new Set(held.map((call) => call.after))) {
+			if (!this.calls.some((call) => call.group === group && isUnfinished(call) && this.#heldFor(call) !== group)) {
+				this.#follow(held.filter((call) => call.after === group));
+			}
+		}
+	}
+
+	/**
+	 * Ends the wait of calls with the same after.
+	 * @param {Fields[]} calls
+	 */
+	#follow(calls) {
+		const { group, succeeded, failed, cancelled } = this.#counts(calls[0].after);
+		for (const call of calls) {
+			this.#find(call.id).after = { group, succeeded, failed, cancelled };
+			this.#held.delete(call);
+		}
 	}
 
 	/** @type {(context: any, target: string, request: Request) => Fields} */
@@ -244,10 +328,12 @@ class FakeCluster {
 
 	/** @type {(id: string) => Fields} */
 	#status(id) {
-		const { call: { target, status, attempts, group, priority, progress, replacedBy, error, delay, cancelling }, accepted } = this.#find(id);
+		const { call, accepted } = this.#find(id);
+		const { target, status, attempts, group, priority, progress, replacedBy, error, delay, cancelling } = call;
+		const after = this.#heldFor(call);
 		return {
 			id, function: functionOf(target), status, attempts, group, priority, progress, accepted, replaced_by: replacedBy, error_type: error?.type, final: error?.final,
-			cancelling, wait_reason: status === 'waiting' && delay > 0 ? 'delayed' : undefined,
+			cancelling, after, wait_reason: after || (status === 'waiting' && delay > 0) ? 'delayed' : undefined,
 			error: error && { errorType: error.type, errorMessage: error.message, stackTrace: error.remoteStack.split('\n') },
 		};
 	}
@@ -300,18 +386,20 @@ class FakeCluster {
 
 	/** @type {(calls: Fields[]) => number} */
 	#delete(calls) {
-		const ended = calls.filter((call) => !['waiting', 'running'].includes(call.status)).map((call) => this.#find(call.id));
+		const ended = calls.filter((call) => !isUnfinished(call)).map((call) => this.#find(call.id));
 		return ended.filter((record) => !record.isDeleted).map((record) => Object.assign(record, { isDeleted: true })).length;
 	}
 
 	/**
-	 * Serves a wait for a call or a group. Handlers that wait for their own group do not wait for each other.
+	 * Serves a wait for a call or a group. Handlers that wait for their own group wait neither for each other nor for the calls that follow it.
 	 * @type {(context: any, op: string, target: string) => Promise<Fields>}
 	 */
 	async #wait(context, op, target) {
 		const own = this.#records.get(context?.requestId);
 		/** @type {(call: Fields) => boolean} */
-		const wanted = (call) => op === 'status' ? call.id === target : call.group === target && !(own && this.#records.get(call.id)?.waits);
+		const waitsToo = (call) => Boolean(this.#records.get(call.id)?.waits) || (own?.call.group === target && this.#heldFor(call) === target);
+		/** @type {(call: Fields) => boolean} */
+		const wanted = (call) => op === 'status' ? call.id === target : call.group === target && !(own && waitsToo(call));
 		const waiter = own ?? { waits: 0 };
 		waiter.waits++;
 		try {
@@ -323,13 +411,11 @@ class FakeCluster {
 	}
 
 	/**
-	 * Runs the wanted calls and those that their keys put first. Then it waits for those that have begun elsewhere.
+	 * Runs the wanted calls and those that they wait for. Then it waits for those that have begun elsewhere.
 	 * @param {(call: Fields) => boolean} wanted
 	 */
 	async #finish(wanted) {
-		const last = new Map(this.calls.map((call, i) => [wanted(call) && laneOf(call), i]));
-		const earlier = new Set(this.calls.filter((call, i) => i < (last.get(laneOf(call)) ?? 0)));
-		await this.#runAll((call) => wanted(call) || earlier.has(call), 10_000);
+		await this.#runAll(wanted, 10_000);
 		await Promise.all(this.calls.filter((call) => wanted(call) && call.status === 'running').map((call) => this.#find(call.id).ended));
 	}
 
@@ -348,18 +434,36 @@ class FakeCluster {
 	}
 
 	/**
-	 * Returns the waiting calls that no earlier one of their key holds up, by delay and then by priority.
+	 * Returns the needed calls that neither a group nor an earlier call of their key holds up, by delay and then by priority.
 	 * @type {(wanted: (call: Fields) => boolean) => Fields[]}
 	 */
 	#due(wanted) {
+		this.#release();
+		const unfinished = this.calls.filter(isUnfinished);
+		const needed = this.#needed(unfinished, wanted);
 		const heads = new Map();
-		for (const call of this.calls) {
-			if (['waiting', 'running'].includes(call.status) && !heads.has(laneOf(call))) {
+		for (const call of unfinished) {
+			if (!heads.has(laneOf(call))) {
 				heads.set(laneOf(call), call);
 			}
 		}
-		const due = [...heads.values()].filter((call) => call.status === 'waiting' && wanted(call));
+		const due = [...heads.values()].filter((call) => call.status === 'waiting' && needed.has(call) && !this.#heldFor(call));
 		return due.sort((a, b) => a.delay - b.delay || priorities.indexOf(a.priority) - priorities.indexOf(b.priority));
+	}
+
+	/**
+	 * Returns the wanted calls, and all that must end first because of a key or an after.
+	 * @type {(calls: Fields[], wanted: (call: Fields) => boolean) => Set<Fields>}
+	 */
+	#needed(calls, wanted) {
+		const needed = new Set(calls.filter(wanted));
+		for (let known = 0; known < needed.size;) {
+			known = needed.size;
+			const last = new Map(calls.map((call, i) => [needed.has(call) && laneOf(call), i]));
+			const groups = new Set([...needed].flatMap((call) => this.#heldFor(call) ?? []));
+			calls.filter((call, i) => i < (last.get(laneOf(call)) ?? 0) || groups.has(call.group)).forEach((call) => needed.add(call));
+		}
+		return needed;
 	}
 
 	/** @type {(call: Fields) => Promise<void>} */
@@ -371,9 +475,12 @@ class FakeCluster {
 		if (!handler) {
 			throw new Error(`the test runs a call of ${call.target}, but has given fakeCluster no handler for it`);
 		}
+		if (call.after && !record.after) { // An eager call does not wait, so it gets the counts so far.
+			this.#follow([call]);
+		}
 		call.status = 'running';
 		call.attempts++;
-		record.ended = answer(call, record.request, handler, task?.settings.name).then((output) => {
+		record.ended = answer(record, handler, task?.settings.name).then((output) => {
 			record.output = output;
 			return { status: 'succeeded' };
 		}, (err) => ({ status: 'failed', error: asReported(err) })).then((outcome) => {
@@ -397,7 +504,7 @@ class Stores {
 		const key = cut(cut(target, '/')[1], '/')[1];
 		const isTable = target.startsWith('table/');
 		if (op === 'list') {
-			const found = [...this.#items].filter(([name]) => name.startsWith(target)).sort(([a], [b]) => Buffer.from(a).compare(Buffer.from(b)));
+			const found = sortedWithin(this.#items, target);
 			return withJSON({ items: found.map(([name, { body, revision, modified }]) => (
 				{ key: name.slice(target.length - key.length), revision, modified, size: body.length, value: isTable ? body.toString('base64') : '' })) });
 		}
@@ -437,20 +544,32 @@ class Stores {
 /** @type {(target: string) => string} */
 const functionOf = (target) => cut(target, ':')[0];
 /**
+ * Returns a key that only one function's calls or schedules share.
+ * @type {(target: string, key: string) => string}
+ */
+const scopeOf = (target, key) => `${functionOf(target)}:${key}`;
+/**
+ * Returns the entries whose names have a prefix, in a cluster's order.
+ * @type {<T>(entries: Map<string, T>, prefix: string) => [string, T][]}
+ */
+const sortedWithin = (entries, prefix) => [...entries].filter(([name]) => name.startsWith(prefix)).sort(([a], [b]) => Buffer.from(a).compare(Buffer.from(b)));
+/** @type {(call: Fields) => boolean} */
+const isUnfinished = (call) => call.status === 'waiting' || call.status === 'running';
+/**
  * Calls with the same lane run in order.
  * @type {(call: Fields) => string}
  */
-const laneOf = (call) => call.key ? `${functionOf(call.target)}:${call.key}` : call.id;
+const laneOf = (call) => call.key ? scopeOf(call.target, call.key) : call.id;
 /** @type {(options: Fields) => Fields} */
 const withoutOptions = (options) => Object.fromEntries(Object.entries(options).filter(([name]) => !name.startsWith('covey-')));
 /** @type {(request: Request) => unknown} */
 const payloadOf = ({ body, contentType }) => body.length === 0 && ['', 'application/json'].includes(contentType) ? {} : decode(body, contentType);
 
-/** @type {(call: Fields, request: Request, handler: Handler, task?: string) => Promise<Reply>} */
-async function answer(call, request, handler, task) {
+/** @type {(record: CallRecord, handler: Handler, task?: string) => Promise<Reply>} */
+async function answer({ call, request, after }, handler, task) {
 	const { id: requestId, group, attributes } = call;
 	const { body: payload, contentType, options: { 'covey-trace': trace } } = request;
-	const context = new Context({ requestId, function: call.target, task, contentType, trace, group, attributes, payload });
+	const context = new Context({ requestId, function: call.target, task, contentType, trace, group, after, attributes, payload });
 	const result = await shared.storage.run(context, () => handler(payloadOf(request), context));
 	let output;
 	try {

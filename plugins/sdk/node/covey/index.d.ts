@@ -35,6 +35,14 @@ export interface Logger {
 	error(message: unknown, fields?: object): void;
 }
 
+/** How the calls of a group had ended, at the moment when none was left unfinished. */
+export interface Ended {
+	group: string;
+	succeeded: number;
+	failed: number;
+	cancelled: number;
+}
+
 /** The request and response metadata of one call. */
 export class Context {
 	/** The same for every attempt of a call. */
@@ -64,6 +72,8 @@ export class Context {
 	readonly attributes: Record<string, string>;
 	/** The call's group, or "". The calls and messages that the handler submits inherit it. */
 	readonly group: string;
+	/** How the group has ended for which the call has waited, or undefined unless it was submitted with `after`. */
+	readonly after: Ended | undefined;
 	/** The name of the file or the object that `covey map` has sent, below the folder of its inputs, or empty. */
 	readonly inputName: string;
 	/** The raw input, in memory. */
@@ -151,6 +161,14 @@ export interface EventOptions {
 	contentType?: string;
 }
 
+/** The options of a submitted call. */
+export interface CallOptions extends EventOptions {
+	/** While the function has a waiting or running call with this key, the submission is a duplicate of that call. It excludes `replace`. */
+	unique?: string;
+	/** A group. The call begins when that group has no unfinished call, and finds its counts in `context.after`. */
+	after?: string;
+}
+
 /** A queue, topic, bus or stream of the function's app. */
 export interface Source {
 	/** Sends an event and resolves to its id once a majority of nodes have persisted it. */
@@ -218,7 +236,7 @@ export function bucket(name: string): Bucket;
 /** Confirms a submitted call. */
 export interface Receipt {
 	id: string;
-	/** An earlier call had the same `dedup`, so this one does not run. `id` is then that of the earlier call. */
+	/** An earlier call has the same `dedup` or `unique`, so this one does not run. `id` is then that of the earlier call. */
 	duplicate: boolean;
 }
 
@@ -237,7 +255,7 @@ interface InTransaction {
 	tx?: Transaction;
 }
 
-export interface SubmitOptions extends EventOptions, InTransaction {
+export interface SubmitOptions extends CallOptions, InTransaction {
 	/** The milliseconds after which `submit` gives up. Outside a function, the default is ten seconds without progress. */
 	timeout?: number;
 	/** That of an earlier `submit`'s error. The cluster then stores the call only if it has not yet. */
@@ -252,9 +270,9 @@ export function submit<In = Payload>(name: string, payload: In, options: SubmitO
  */
 export function submit<In = Payload>(name: string, payload?: In, options?: SubmitOptions): Promise<string>;
 
-export interface SubmitAllOptions<In> extends Omit<EventOptions, 'dedup' | 'replace'>, InTransaction {
-	/** Returns further options for one payload, such as its `dedup` or its `group`. */
-	each?: (payload: In) => Omit<EventOptions, 'attributes' | 'type'>;
+export interface SubmitAllOptions<In> extends Omit<CallOptions, 'dedup' | 'replace' | 'unique'>, InTransaction {
+	/** Returns further options for one payload, such as its `dedup`, its `unique` or its `group`. */
+	each?: (payload: In) => Omit<CallOptions, 'attributes' | 'type'>;
 }
 
 /** With `receipt: true`, it also says which calls were duplicates. */
@@ -271,6 +289,8 @@ export interface Status<Progress = any> {
 	status: State;
 	/** Why a waiting call is not due yet. */
 	waitReason?: 'delayed' | 'retrying';
+	/** The group for whose end a delayed call waits. */
+	after?: string;
 	/** The running call has been cancelled, and ends as "cancelled" once its handler has stopped. */
 	cancelling: boolean;
 	attempts: number;
@@ -350,6 +370,47 @@ export function group(name: string, options?: AppOption): Group;
 /** Returns the submitted calls that meet all conditions. */
 export function select(conditions: Conditions, options?: AppOption): Selection;
 
+/** A schedule's time zone, and the options of its calls. With `unique`, a run is skipped while the one before has not ended. */
+export interface ScheduleOptions extends Pick<CallOptions, 'attributes' | 'contentType' | 'key' | 'priority' | 'unique'> {
+	/** Such as "Europe/Berlin". The default is UTC. */
+	zone?: string;
+	/** A schedule inherits no group. */
+	group?: string;
+}
+
+/** A stored schedule. */
+export interface Schedule<In = any> {
+	key: string;
+	cron: string;
+	/** "" means UTC. */
+	zone: string;
+	/** As it was stored. Its type is not checked again. */
+	payload: In;
+	/** The times of the next run, which a fake lacks, and of the last one. */
+	next: Date | undefined;
+	last: Date | undefined;
+	/** Why the last run has submitted no call, or "". */
+	problem: string;
+	group: string;
+	priority: Priority;
+	/** The option `key`. */
+	orderKey: string;
+	unique: string;
+	attributes: Record<string, string>;
+}
+
+/**
+ * Creates or replaces the function's schedule with a key, which is any text of up to 256 bytes. Deploys leave it alone.
+ * At each time of `cron`, Covey submits a call with the payload, which may have 32 KiB.
+ */
+export function schedule<In = Payload>(name: string, key: string, cron: string, payload?: In, options?: ScheduleOptions): Promise<void>;
+
+/** Deletes the function's schedule with a key, and resolves to whether there was one. The calls that it has submitted stay. */
+export function unschedule(name: string, key: string): Promise<boolean>;
+
+/** Yields the schedules that programs have made for a function, in the order of their keys. */
+export function schedules<In = any>(name: string): AsyncIterable<Schedule<In>>;
+
 /** One function, with the types of its input and its result. */
 export interface TypedFunction<In, Out> {
 	invoke(payload: In, options?: Omit<InvokeOptions, 'raw'>): Promise<Out>;
@@ -360,6 +421,9 @@ export interface TypedFunction<In, Out> {
 	status(id: string): Promise<Status>;
 	wait(id: string, options?: WaitOptions): Promise<Out>;
 	cancel(id: string): Promise<boolean>;
+	schedule(key: string, cron: string, payload: In, options?: ScheduleOptions): Promise<void>;
+	unschedule(key: string): Promise<boolean>;
+	schedules(): AsyncIterable<Schedule<In>>;
 }
 
 /** Names a function and its types once. The types are not checked at run time. */
@@ -427,6 +491,10 @@ export interface Task<In, Out> {
 		(inputs: Iterable<In>, options?: TaskSubmitAllOptions<In>): Promise<string[]>;
 	};
 	readonly wait: (id: string, options?: WaitOptions) => Promise<Result<Out>>;
+	/** Checks the input as `submit` does, and runs no middleware. */
+	readonly schedule: (key: string, cron: string, input: In, options?: Omit<ScheduleOptions, 'contentType'>) => Promise<void>;
+	readonly unschedule: (key: string) => Promise<boolean>;
+	readonly schedules: () => AsyncIterable<Schedule<In>>;
 }
 
 export type TaskHandler<In, Out> = (input: In, context: Context) => Out | Promise<Out>;
@@ -484,6 +552,9 @@ export class Client {
 	readonly status: typeof status;
 	readonly wait: typeof wait;
 	readonly cancel: typeof cancel;
+	readonly schedule: typeof schedule;
+	readonly unschedule: typeof unschedule;
+	readonly schedules: typeof schedules;
 	readonly group: typeof group;
 	readonly select: typeof select;
 	readonly newFunction: typeof newFunction;
@@ -496,7 +567,7 @@ export class Client {
 }
 
 /** A call or an event that a fake cluster has accepted. */
-export interface FakeCall extends Omit<EventOptions, 'type' | 'contentType'> {
+export interface FakeCall extends Omit<CallOptions, 'type' | 'contentType'> {
 	id: string;
 	/** In milliseconds, also if it was given as a time. */
 	delay?: number;
@@ -528,7 +599,7 @@ export interface FakeCluster {
  * Creates a cluster in memory. Until it is closed, it serves the module's functions and every Client.
  * `functions` maps names to handlers, or lists names whose calls the test will not run. `sources` lists queues, tables and the like, as in "table/totals".
  * It also knows every task that the process has declared. It refuses other names, and whatever exceeds a cluster's default limits.
- * A submitted call runs once, when the test calls `run` or waits for it.
+ * A submitted call runs once, when the test calls `run` or waits for it. A call with `after` runs its group first. Schedules are stored, and never run.
  * With COVEY_EAGER=1, a task's call runs before `submit` resolves, and `submit` rejects with its error. Delays take no time.
  */
 export function fakeCluster(options?: { functions?: Record<string, Handler<any, any>> | string[]; sources?: string[] }): FakeCluster;

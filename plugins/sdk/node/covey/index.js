@@ -13,6 +13,7 @@ const { checkOptions } = calling;
 // operationsOn returns the functions of the module, or the methods of a Client with that cluster. They need no `this`.
 function operationsOn(remote) {
 	const calls = () => require('./calls.js');
+	const timed = () => require('./schedules.js');
 	const own = {
 		invoke: (name, payload, options) => calling.invoke(name, payload, options, remote),
 		submit: (name, payload, options) => platform.submit(remote, String(name), payload, options),
@@ -20,6 +21,9 @@ function operationsOn(remote) {
 		status: async (id, options) => calls().status(remote, String(id), checkOptions(options, ['app'])),
 		wait: async (id, options) => calls().wait(remote, String(id), checkOptions(options, ['app', 'raw', 'signal', 'timeout'])),
 		cancel: async (id, options) => calls().cancel(remote, String(id), checkOptions(options, ['app'])),
+		schedule: (name, key, cron, payload, options) => timed().schedule(remote, String(name), { key, cron, payload }, options),
+		unschedule: (name, key) => timed().unschedule(remote, String(name), key),
+		schedules: (name) => timed().schedules(remote, String(name)),
 		group: (name, options) => new (calls().Group)(remote, name, checkOptions(options, ['app'])),
 		select: (conditions, options) => new (calls().Selection)(remote, conditions, checkOptions(options, ['app'])),
 		newFunction: (name) => calls().newFunction(own, String(name)),
@@ -41,13 +45,13 @@ class Client {
 }
 
 const {
-	bucket, bus, cancel, group, invoke, newFunction, queue, select, status, stream, submit, submitAll, table, topic, wait,
+	bucket, bus, cancel, group, invoke, newFunction, queue, schedule, schedules, select, status, stream, submit, submitAll, table, topic, unschedule, wait,
 } = operationsOn(undefined);
 const fakeCluster = (options) => new (require('./fake.js').FakeCluster)(options);
 const task = (name, options, handler) => require('./tasks.js').task(name, options, handler);
 const use = (name, hooks) => require('./tasks.js').use(name, hooks);
 
 module.exports = {
-	Client, Context, CoveyError, bucket, bus, cancel, current, fakeCluster, group, invoke, log, newFunction, progress, queue, select,
-	status, stream, submit, submitAll, table, task, testContext, topic, use, wait, withContext,
+	Client, Context, CoveyError, bucket, bus, cancel, current, fakeCluster, group, invoke, log, newFunction, progress, queue, schedule, schedules,
+	select, status, stream, submit, submitAll, table, task, testContext, topic, unschedule, use, wait, withContext,
 };

@@ -2,7 +2,7 @@
 import covey from './index.js';
 
 export const {
-	Client, Context, CoveyError, bucket, bus, cancel, current, fakeCluster, group, invoke, log, newFunction, progress, queue, select,
-	status, stream, submit, submitAll, table, task, testContext, topic, use, wait, withContext,
+	Client, Context, CoveyError, bucket, bus, cancel, current, fakeCluster, group, invoke, log, newFunction, progress, queue, schedule, schedules,
+	select, status, stream, submit, submitAll, table, task, testContext, topic, unschedule, use, wait, withContext,
 } = covey;
 export default covey;

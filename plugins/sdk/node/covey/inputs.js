@@ -69,6 +69,12 @@ function decodeInput(task, schema, context) {
 	return schema ? validateJSON(schema, input).then(({ verdict }) => accepted(task, verdict)) : input;
 }
 
+/**
+ * Resolves to parsed JSON with the dates and BigInts that the schema restores, whether or not it fits otherwise.
+ * @type {(schema: Schema | undefined, parsed: unknown) => Promise<unknown>}
+ */
+const restoreInput = async (schema, parsed) => (schema ? (await validateJSON(schema, parsed)).revived : parsed);
+
 /** @type {(input: unknown) => string} */
 const stringify = (input) => JSON.stringify(input, (_, value) => (typeof value === 'bigint' ? String(value) : value)) ?? '';
 
@@ -168,4 +174,4 @@ const describe = (value) => (value === undefined || typeof value === 'number' ? 
 /** @type {(task: string, reason: string) => Error} */
 const invalid = (task, reason) => new CoveyError('InvalidInput', `task ${task}: ${reason}`, { final: true });
 
-module.exports = { decodeInput, encodeInput };
+module.exports = { decodeInput, encodeInput, restoreInput };

@@ -40,7 +40,7 @@ class Merger {
 		for (const option in options) {
 			cost += option.length + options[option].length;
 		}
-		const keys = [options['covey-key'], options['covey-dedup']].filter(Boolean);
+		const keys = [options['covey-key'], options['covey-dedup'], options['covey-unique']].filter(Boolean);
 		const isAlone = body.length > maxBody || 'covey-retry-id' in options;
 		return new Promise((resolve, reject) => line.add({ operation, cost: isAlone ? Infinity : cost, keys, resolve, reject }));
 	}
@@ -51,7 +51,7 @@ class Line {
 	#forget;
 	/** @type {Call[]} */
 	#waiting = [];
-	/** The ordering keys and idempotency keys in flight. A later call with one of them could overtake. */
+	/** The ordering, idempotency and unique keys in flight. A later call with one of them could overtake. */
 	#held = new Set();
 	/**
 	 * The request for which further calls wait.

@@ -9,7 +9,8 @@ const { isExact, strictJSON } = require('./json.js');
 const emptyBody = { body: Buffer.alloc(0), contentType: '' };
 // How much of a large object one host call transfers.
 const partSize = 5 << 20;
-const callOptions = ['attributes', 'contentType', 'dedup', 'delay', 'group', 'key', 'priority', 'replace', 'type'];
+const eventOptions = ['attributes', 'contentType', 'dedup', 'delay', 'group', 'key', 'priority', 'replace', 'type'];
+const callOptions = [...eventOptions, 'after', 'unique'];
 
 // ask makes a host call, labelled with the async context. options holds [name, value] pairs;
 // undefined and null values are omitted. remote is a Client's cluster, or undefined.
@@ -30,7 +31,7 @@ async function ask(remote, op, target, { body, contentType }, options = [], sign
 }
 
 // optionsOf returns the pairs for the options of a submitted call or an event.
-function optionsOf({ type, key, dedup, delay, group, priority, replace, attributes = {} }) {
+function optionsOf({ type, key, dedup, delay, group, priority, replace, unique, after, attributes = {} }) {
 	const delayMs = delay instanceof Date ? Math.max(delay.getTime() - Date.now(), 0) : delay;
 	if (delayMs !== undefined && !(delayMs >= 0 && delayMs < 1e15)) {
 		throw new CoveyError('InvalidRequest', `a delay must be a Date, or a number of milliseconds from 0 up, not ${delay}`, { platform: true });
@@ -38,6 +39,7 @@ function optionsOf({ type, key, dedup, delay, group, priority, replace, attribut
 	return [
 		...Object.entries(attributes), ['type', type], ['covey-key', key], ['covey-dedup', dedup], ['covey-delay', delayMs && Math.round(delayMs)],
 		group === '' ? ['covey-no-group', 'true'] : ['covey-group', group], ['covey-priority', priority], ['covey-replace', replace ? 'true' : undefined],
+		['covey-unique', unique], ['covey-after', after],
 	];
 }
 
@@ -92,7 +94,7 @@ class Source {
 	}
 
 	async send(payload, options = {}) {
-		checkOptions(options, callOptions);
+		checkOptions(options, eventOptions);
 		return receiptOf((await ask(this.#remote, 'send', this.#target, contentOf(payload, options), optionsOf(options))).metadata).id;
 	}
 }

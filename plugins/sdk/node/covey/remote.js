@@ -157,6 +157,14 @@ class Operation {
 			return withContent(await this.perform({ method: 'GET', path: this.path(['invocations', this.target, 'result']), repeat: 'reads', seconds: slow }));
 		case 'cancel':
 			return this.perform({ method: 'DELETE', path: this.path(['invocations', this.target]), repeat: 'safe' });
+		case 'schedule': {
+			const spec = { ...JSON.parse(this.body.toString()), qualifier: cut(this.target, ':')[1] };
+			return this.perform({ method: 'PUT', path: this.schedulesPath(), ...jsonContent(spec), repeat: 'safe' });
+		}
+		case 'unschedule':
+			return this.unschedule();
+		case 'list-schedules':
+			return this.perform({ method: 'GET', path: this.schedulesPath({ marker: this.options['covey-after'] }), repeat: 'reads' });
 		case 'list-calls':
 			return this.perform({ method: 'GET', path: this.path(['invocations'], { ...this.selector(), marker: this.options['covey-after'] }), repeat: 'reads' });
 		case 'cancel-calls':
@@ -166,6 +174,25 @@ class Operation {
 			return withJSON(await this.post(['invocations', 'redrive'], this.selector(), { repeat: 'never', seconds: slow }));
 		}
 		return this.item(op);
+	}
+
+	/** @type {(query?: Fields) => string} */
+	schedulesPath(query) {
+		return this.path(['functions', this.name(cut(this.target, ':')[0]), 'schedules'], query);
+	}
+
+	/** @returns {Promise<Reply>} */
+	async unschedule() {
+		/** @type {Request} */
+		const request = { method: 'DELETE', path: this.schedulesPath({ key: this.options['covey-key'] }), repeat: 'safe' };
+		try {
+			return await this.transport.perform(request);
+		} catch (err) {
+			if (request.lost && err instanceof CoveyError && err.type === 'NotFound') { // The attempt whose answer was lost may have deleted it.
+				return { body: empty };
+			}
+			throw err;
+		}
 	}
 
 	/**
@@ -191,8 +218,7 @@ class Operation {
 
 	/** @type {(segments: string[], value: unknown, how: Omit<Request, 'method' | 'path'>) => Promise<Fields>} */
 	async post(segments, value, how) {
-		const content = { headers: { 'Content-Type': 'application/json' }, body: Buffer.from(JSON.stringify(value)) };
-		return JSON.parse((await this.perform({ method: 'POST', path: this.path(segments), ...content, ...how })).body.toString());
+		return JSON.parse((await this.perform({ method: 'POST', path: this.path(segments), ...jsonContent(value), ...how })).body.toString());
 	}
 
 	/**
@@ -378,6 +404,8 @@ function cut(text, separator) {
 	return at < 0 ? [text, ''] : [text.slice(0, at), text.slice(at + 1)];
 }
 
+/** @type {(value: unknown) => Pick<Request, 'headers' | 'body'>} */
+const jsonContent = (value) => ({ headers: { 'Content-Type': 'application/json' }, ...withJSON(value) });
 /** @type {(receipt: Receipt) => Reply} */
 const withReceipt = ({ id, duplicate }) => ({ body: empty, attributes: [['covey-id', id], ['covey-duplicate', String(duplicate)]] });
 /** @type {(value: unknown) => Reply} */

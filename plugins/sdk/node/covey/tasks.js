@@ -1,7 +1,7 @@
 // Tasks and their middleware. index.d.ts documents them.
 'use strict';
 
-const { decodeInput, encodeInput } = require('./inputs.js');
+const { decodeInput, encodeInput, restoreInput } = require('./inputs.js');
 const { checkOptions } = require('./invoke.js');
 const { priorities } = require('./options_gen.js');
 const platform = require('./platform.js');
@@ -91,6 +91,7 @@ function settingsOf(name, options) {
 /** @type {(name: string, schema: Schema | undefined) => Fields} */
 function callerOf(name, schema) {
 	const calls = () => require('./calls.js');
+	const timed = () => require('./schedules.js');
 	let lastKeyed = Promise.resolve();
 	/**
 	 * Passes a submission through the middleware, and then gives store its payloads and its final options.
@@ -100,7 +101,7 @@ function callerOf(name, schema) {
 		const submission = { task: name, inputs, options: { ...options, attributes: { ...options?.attributes } } };
 		return around('submit', submission, async () => {
 			const encoded = Promise.all(submission.inputs.map((input) => encodeInput(name, schema, input)));
-			if (options?.key || options?.dedup) { // Some inputs take longer to check, and a later call must not overtake them.
+			if (options?.key || options?.dedup || options?.unique) { // Some inputs take longer to check, and a later call must not overtake them.
 				lastKeyed = Promise.allSettled([lastKeyed, encoded]).then(() => {});
 				await lastKeyed;
 			}
@@ -119,6 +120,14 @@ function callerOf(name, schema) {
 		}),
 		/** @type {(id: string, options?: Fields) => Promise<unknown>} */
 		wait: async (id, options) => calls().wait(undefined, String(id), checkOptions(options, ['signal', 'timeout'])),
+		/** @type {(key: string, cron: string, input: unknown, options?: Fields) => Promise<void>} */
+		async schedule(key, cron, input, options) {
+			const payload = await encodeInput(name, schema, input);
+			return timed().schedule(undefined, name, { key, cron, payload }, { ...options, contentType: 'application/json' });
+		},
+		/** @type {(key: string) => Promise<boolean>} */
+		unschedule: (key) => timed().unschedule(undefined, name, key),
+		schedules: () => timed().schedules(undefined, name, (payload) => restoreInput(schema, payload)),
 	};
 }
 

@@ -23,7 +23,7 @@ const { CoveyError, functionError, platformError } = require('./errors.js');
  * @property {Exchange['lane']} [lane]
  * @property {number} [deadline] By performance.now, as are the other times.
  * @property {number} [progress] If it is set, the request gives up `patienceMs` after this.
- * @property {string} [lost] Why an attempt before this request may have run.
+ * @property {string} [lost] Why an earlier attempt may have run. `perform` sets it too.
  *
  * @typedef {{ code: string, detail: string, resend: string, retryAfterMs?: number, error?: object, unhandled?: boolean }} Problem
  */
@@ -102,14 +102,13 @@ class Transport {
 		const id = request.id ?? newID();
 		/** @type {Endpoint[]} */
 		let tried = []; // in this round over all nodes
-		let lost = request.lost ?? ''; // why an earlier attempt may have run
 		/** @type {Problem} */
 		let problem = { code: 'unavailable', detail: "the time ran out before the request's turn", resend: 'safe' };
 		for (let attempt = 1; timeLeft(request) > 0; attempt++) {
 			signal?.throwIfAborted();
 			const node = this.#pick(tried);
 			tried = tried.length + 1 === this.#nodes.length ? [] : [...tried, node];
-			const resend = lost && request.repeat === 'ask' && { 'X-Covey-Resend': 'unknown' };
+			const resend = request.lost && request.repeat === 'ask' && { 'X-Covey-Resend': 'unknown' };
 			const headers = { ...request.headers, ...resend, 'X-Covey-Request-Id': id, Authorization: `Bearer ${this.#token}` };
 			/** @type {Exchange} */
 			const exchange = { ...request, headers, lane: request.lane ?? 'quick' };
@@ -127,7 +126,7 @@ class Transport {
 				problem = { code: err instanceof Untrusted ? 'untrusted' : 'unavailable', detail, resend: exchange.sent ? 'if_idempotent' : 'safe' };
 			}
 			if (problem.resend === 'if_idempotent' && request.repeat !== 'reads') {
-				lost ||= problem.detail;
+				request.lost ||= problem.detail;
 			}
 			let pause = problem.retryAfterMs ?? 0;
 			if (problem.code === 'draining' && this.#nodes.length > 1) {
@@ -137,7 +136,7 @@ class Transport {
 			const rounds = Math.floor(attempt / this.#nodes.length);
 			// A node without a quorum has already waited for an election, so only the others are worth trying.
 			const hopeless = problem.resend === 'no' || (rounds > 0 && ['no_quorum', 'untrusted'].includes(problem.code));
-			const unsafe = lost !== '' && request.repeat === 'never';
+			const unsafe = request.lost && request.repeat === 'never';
 			if (hopeless || unsafe || attempt >= Math.max(maxAttempts, this.#nodes.length)) {
 				break;
 			}
@@ -150,7 +149,7 @@ class Transport {
 			await sleep(pause, undefined, { signal }).catch(() => {}); // The next round throws the signal's own reason.
 		}
 		const settled = problem.resend === 'no' && problem.code !== 'not_idempotent' && request.repeat !== 'publishes';
-		throw lost && !settled ? platformError('OutcomeUnknown', `request ${id} may have taken effect: ${lost}`) : errorOf(problem);
+		throw request.lost && !settled ? platformError('OutcomeUnknown', `request ${id} may have taken effect: ${request.lost}`) : errorOf(problem);
 	}
 
 	/**

@@ -91,6 +91,16 @@ test('a row has the options, and what middleware adds', async (t) => {
 	assert.deepEqual((await take())[0].options, { ...json, ...same, order_key: 'k', delay_ms: 2000, attributes: { n: '1', language: 'de' } });
 });
 
+test('a row has unique and after, which are checked first', async () => {
+	const options = { unique: 'u', after: 'g' };
+	await ship.submit({}, { ...options, tx: client });
+	await submitAll('f', [{}], { after: 'g', each: () => ({ unique: 'u' }), tx: client });
+	for (const invalid of [{ unique: 'k'.repeat(4097) }, { unique: 'u', dedup: 'd', replace: true }, { after: '..' }]) {
+		await assert.rejects(submit('f', 1, { ...invalid, tx: client }), { type: 'InvalidRequest' });
+	}
+	assert.deepEqual((await take()).map((row) => row.options), Array(2).fill({ ...json, ...options }));
+});
+
 test('a row names its app', async (t) => {
 	process.env.COVEY_APP = 'shop';
 	t.after(() => delete process.env.COVEY_APP);

@@ -13,7 +13,8 @@ test('require and import get the same SDK', () => {
 	assert.equal(covey, required);
 	assert.deepEqual(Object.keys(covey).sort(), [
 		'Client', 'Context', 'CoveyError', 'bucket', 'bus', 'cancel', 'current', 'fakeCluster', 'group', 'invoke', 'log', 'newFunction',
-		'progress', 'queue', 'select', 'status', 'stream', 'submit', 'submitAll', 'table', 'task', 'testContext', 'topic', 'use', 'wait', 'withContext',
+		'progress', 'queue', 'schedule', 'schedules', 'select', 'status', 'stream', 'submit', 'submitAll', 'table', 'task', 'testContext', 'topic',
+		'unschedule', 'use', 'wait', 'withContext',
 	]);
 	assert.equal(required.CoveyError, CoveyError);
 });

@@ -4,7 +4,7 @@ import { createRequire } from 'node:module';
 import test from 'node:test';
 import * as v from 'valibot';
 import { z } from 'zod';
-import { fakeCluster, progress, submit, task, use, wait } from 'covey';
+import { fakeCluster, group, newFunction, progress, queue, schedule, submit, task, testContext, use, wait, withContext } from 'covey';
 
 function openCluster(t, options) {
 	const cluster = fakeCluster(options);
@@ -183,4 +183,104 @@ test('COVEY_EAGER runs a task before submit resolves', async (t) => {
 	assert.notEqual(await parent.submit([], { dedup: 'same' }), await parent.submit([], { dedup: 'same' }));
 	const reporting = task('reporting', () => progress(1).then(() => submit('elsewhere')));
 	await assert.rejects(reporting.submit(), { type: 'NotConfigured', message: /^submit elsewhere/ });
+});
+
+const daily = '0 6 * * *';
+
+async function listed(iterable) {
+	const all = [];
+	for await (const item of iterable) {
+		all.push(item);
+	}
+	return all;
+}
+
+test("a task's schedule keeps its input and its options, and runs no middleware", async (t) => {
+	const cluster = openCluster(t);
+	useDuring(t, 'failing', { submit: () => assert.fail('middleware has run') });
+	const digest = task('digest', { schema: z.object({ since: z.date() }) }, () => {});
+	const input = { since: new Date(0) };
+	await withContext(testContext({ group: 'acme' }), () => digest.schedule('new', daily, input, { zone: 'Asia/Tokyo', key: 'order', unique: 'one' }));
+	await schedule('digest', 'old', daily, { day: 1 });
+	const [first, second] = await listed(digest.schedules());
+	assert.deepEqual(first, {
+		key: 'new', cron: daily, zone: 'Asia/Tokyo', payload: input, next: undefined, last: undefined, problem: '',
+		group: '', priority: 'normal', orderKey: 'order', unique: 'one', attributes: {},
+	});
+	assert.deepEqual(second.payload, { day: 1 });
+	assert.equal(await cluster.run(), 0);
+	assert.deepEqual([await digest.unschedule('new'), await digest.unschedule('new')], [true, false]);
+});
+
+test('a mistake stores no schedule', async (t) => {
+	openCluster(t);
+	const digest = task('digest', { schema: z.number() }, () => {});
+	await assert.rejects(digest.schedule('a', daily, 'one'), { type: 'InvalidInput' });
+	for (const name of ['after', 'dedup', 'delay', 'replace', 'tx']) {
+		await assert.rejects(digest.schedule('a', daily, 1, { [name]: 1 }), new RegExp(`no option ${name}`));
+	}
+	for (const key of [undefined, '', '\ud800', 'k'.repeat(257)]) {
+		await assert.rejects(digest.schedule(key, daily, 1), /key must be 1 to 256 bytes/);
+	}
+	assert.deepEqual(await listed(digest.schedules()), []);
+});
+
+test("a schedule's payload keeps its type", async (t) => {
+	openCluster(t, { functions: ['plain'] });
+	const plain = newFunction('plain');
+	const payloads = [undefined, null, '', 'text', Buffer.from('{}'), [1]];
+	await Promise.all(payloads.map((payload, n) => plain.schedule(String(n), daily, payload)));
+	assert.deepEqual((await listed(plain.schedules())).map(({ payload }) => payload), payloads);
+	assert.equal(await plain.unschedule('0'), true);
+});
+
+const part = task('part', (n) => n.toFixed(n));
+const total = task('total', (_, { after }) => Object.values(after));
+
+test('a wait runs a chain of groups, and nothing else', async (t) => {
+	const cluster = openCluster(t);
+	await part.submit(1);
+	await part.submit(1, { key: 'k' });
+	await part.submitAll([-1, 1], { group: 'first one', key: 'k' });
+	const middle = await total.submit(undefined, { group: 'second', after: 'first one' });
+	const last = await total.submit(undefined, { after: 'second', priority: 'high' });
+	assert.deepEqual([await total.wait(last), await total.wait(middle)], [['second', 1, 0, 0], ['first one', 1, 1, 0]]);
+	assert.equal(cluster.calls[0].status, 'waiting');
+	const early = await total.submit(undefined, { after: 'empty' });
+	await part.submit(1, { group: 'empty' });
+	assert.deepEqual(await total.wait(early), ['empty', 0, 0, 0]);
+});
+
+test('a handler does not wait for what follows its group', async (t) => {
+	openCluster(t);
+	const split = task('split', async () => {
+		await part.submit(1);
+		return [await total.submit(undefined, { after: 'upload' }), (await group('upload').wait({ timeout: 60_000 })).succeeded];
+	});
+	const [follower, succeeded] = await split.wait(await split.submit(undefined, { group: 'upload' }));
+	assert.deepEqual([succeeded, await total.wait(follower)], [1, ['upload', 2, 0, 0]]);
+});
+
+test('a unique key belongs to one task, and a message has none', async (t) => {
+	openCluster(t, { sources: ['queue/mail'] });
+	const [first, second] = await part.submitAll([1, 2], { each: () => ({ unique: 'k' }), receipt: true });
+	assert.deepEqual([first.duplicate, second], [false, { id: first.id, duplicate: true }]);
+	assert.equal((await total.submit(undefined, { unique: 'k', receipt: true })).duplicate, false);
+	await assert.rejects(queue('mail').send(1, { unique: 'k' }), /no option unique/);
+	await assert.rejects(queue('mail').send(1, { after: 'g' }), /no option after/);
+});
+
+test('COVEY_EAGER counts groups and keeps schedules', async (t) => {
+	process.env.COVEY_EAGER = '1';
+	t.after(() => delete process.env.COVEY_EAGER);
+	await assert.rejects(part.submit(-1, { group: 'parts', unique: 'k' }), RangeError);
+	await part.submit(1, { group: 'parts', unique: 'k' });
+	assert.deepEqual(await total.wait(await total.submit(undefined, { after: 'parts' })), ['parts', 1, 1, 0]);
+	await part.schedule('a', daily, 1);
+	assert.deepEqual([(await listed(part.schedules())).length, await part.unschedule('a')], [1, true]);
+});
+
+test('the context reads how a group has ended', () => {
+	assert.deepEqual(testContext({ attributes: { 'covey-after': '3 2 1 a 4 b' } }).after, { group: 'a 4 b', succeeded: 3, failed: 2, cancelled: 1 });
+	assert.equal(testContext().after, undefined);
 });

@@ -1,7 +1,7 @@
 // tsc must accept this file, and so report an error wherever a comment expects one.
 import * as v from 'valibot';
 import { z } from 'zod';
-import { task, use } from 'covey';
+import { queue, task, use } from 'covey';
 
 type Image = { url: string; width?: number };
 
@@ -20,6 +20,19 @@ await resize.submitAll([{ url: 1 }]);
 (await resize.wait(id)).at.getTime();
 // @ts-expect-error The setting has another name.
 task('bad', { retries: 5 }, async () => {});
+
+await resize.submit({ url: 'a' }, { unique: 'a', after: 'upload' });
+// @ts-expect-error A message cannot be unique.
+await queue('mail').send(1, { unique: 'a' });
+task('total', (_: void, { after }) => after?.failed.toFixed());
+await resize.schedule('logo', '0 6 * * *', { url: 'a' }, { zone: 'Europe/Berlin' });
+// @ts-expect-error The field has another name.
+await resize.schedule('logo', '0 6 * * *', { address: 'a' });
+// @ts-expect-error A schedule has no delay.
+await resize.schedule('logo', '0 6 * * *', { url: 'a' }, { delay: 1 });
+for await (const { payload, next } of resize.schedules()) {
+	payload.url.repeat(next?.getDay() ?? 0);
+}
 
 const tidy = task('tidy', async () => {});
 export const nothing: null = await tidy.wait(await tidy.submit());
