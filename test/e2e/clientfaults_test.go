@@ -203,6 +203,12 @@ func testLostAnswers(t *testing.T, c clientCluster) {
 			must[any](u, losing(op("submit", "task", 1).with(fields{"group": group, "delay": day, "dedup": group, "replace": true})))
 			u.want(op("counts").on("group", group), fields{"waiting": 6, "total": 6})
 			u.want(losing(op("cancel", id)), true)
+			must[any](u, losing(op("schedule", "task", group, farAway, 1)))
+			u.want(losing(op("unschedule", "task", group)), true)
+			u.want(op("unschedule", "task", group), false)
+			if r := must[receipt](u, losing(op("submit", "task", 1).with(fields{"unique": group, "delay": day, "receipt": true}))); r.Duplicate {
+				t.Errorf("a repeated request with a unique key counts as a duplicate: %+v", r)
+			}
 			ended := u.submit(fields{}, nil)
 			must[any](u, op("wait", ended))
 			u.want(losing(op("cancel", ended)), false)

@@ -69,6 +69,7 @@ type goStep struct {
 type goOptions struct {
 	caller.Selector
 	Priority, Key, Dedup   string
+	Unique, After, Zone    string
 	Replace, Each, Receipt bool
 	Delay, Timeout         float64
 	RetryID                string `json:"retry_id"`
@@ -86,6 +87,8 @@ func (o goOptions) ofCall() []caller.Option {
 	add(o.Priority != "", caller.WithPriority(caller.Priority(o.Priority)))
 	add(o.Key != "", caller.WithOrderKey(o.Key))
 	add(o.Dedup != "", caller.WithDedup(o.Dedup))
+	add(o.Unique != "", caller.WithUnique(o.Unique))
+	add(o.After != "", caller.WithAfter(o.After))
 	add(o.RetryID != "", caller.WithRetryID(o.RetryID))
 	add(o.Replace, caller.WithReplace())
 	add(o.Delay > 0, caller.WithDelay(time.Duration(o.Delay*float64(time.Second))))
@@ -130,6 +133,18 @@ func (s goStep) perform(ctx context.Context, c *caller.Client) (any, error) {
 		}
 		_, err := task.Status(ctx, first) // Go does not tell a call that has ended from an unknown one
 		return false, err
+	case ".schedule":
+		when := caller.When{Cron: s.Args[2].(string), Zone: s.Options.Zone}
+		return nil, caller.NewFunction[any, any](c, first).Schedule(ctx, s.Args[1].(string), when, s.Args[3], s.Options.ofCall()...)
+	case ".unschedule":
+		if err := task.Unschedule(ctx, s.Args[1].(string)); !errors.Is(err, caller.ErrNotFound) {
+			return true, err
+		}
+		return false, nil
+	case ".schedules":
+		return collect(task.Schedules(ctx), func(s caller.Schedule[any]) any {
+			return listedSchedule{Key: s.Key, Cron: s.Cron, Zone: s.Zone, Payload: s.Input, Next: s.Next, Last: s.Last, Problem: s.Problem}
+		})
 	case "group.counts":
 		return c.Group(s.Name).Counts(ctx)
 	case "group.wait":

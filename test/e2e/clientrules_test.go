@@ -9,7 +9,7 @@ import (
 	"github.com/covey-dev/covey/test/testenv"
 )
 
-// These cases of the conformance suite cover what a client says about duplicates, cancellations, groups and selections.
+// These cases of the conformance suite cover what a client says about duplicates, calls that follow a group, cancellations, groups and selections.
 
 // receipt is the value of a submission with the option "receipt".
 type receipt struct {
@@ -37,6 +37,53 @@ func conformDuplicates(u sdkUser) {
 	}
 }
 
+func conformUnique(u sdkUser) {
+	submit := func(options fields) receipt {
+		options["receipt"] = true
+		return must[receipt](u, op("submit", "task", fields{}).with(options))
+	}
+	keys := []string{u.own("Zoë/report")}
+	if !u.is("/go/") { // it refuses what a header cannot hold
+		keys = append(keys, u.own("a\r\nX-Covey-Group: b "))
+	}
+	for _, key := range keys {
+		first := submit(fields{"unique": key, "delay": day, "group": u.own("one")})
+		if second := submit(fields{"unique": key, "group": u.own("other")}); first.Duplicate || second != (receipt{first.ID, true}) {
+			u.t.Errorf("a call with the key %q has the receipt %+v, and its duplicate %+v", key, first, second)
+		}
+		held, fresh := fields{"options": fields{"unique": key}}, fields{"options": fields{"unique": key + "2"}}
+		all := must[[]receipt](u, op("submit_all", "task", []any{held, fresh, fresh}).with(fields{"each": true, "delay": day, "receipt": true}))
+		if want := []receipt{{first.ID, true}, {all[1].ID, false}, {all[1].ID, true}}; !slices.Equal(all, want) {
+			u.t.Errorf("got the receipts %+v, want %+v", all, want)
+		}
+		u.want(op("cancel", first.ID), true)
+		for _, end := range []string{"cancellation", "success"} {
+			next := submit(fields{"unique": key})
+			if next.Duplicate {
+				u.t.Errorf("after a %s, the key %q has got the receipt %+v", end, key, next)
+			}
+			must[any](u, op("wait", next.ID))
+		}
+	}
+}
+
+func conformAfter(u sdkUser) {
+	group, asks := u.own("Müller & Söhne"), fields{"after": true}
+	submit := func(options fields) string { return must[string](u, op("submit", u.callee(), asks).with(options)) }
+	parked := u.submit(nil, fields{"group": group, "delay": day})
+	must[any](u, op("submit_all", "task", []any{fields{}, fields{}, fields{}, fields{"needs": "nothing"}, fields{"needs": "nothing"}}).with(fields{"group": group}))
+	followers := []string{submit(fields{"after": group})}
+	// These are in the group that they follow, and wait neither for themselves nor for each other.
+	followers = append(followers, must[[]string](u, op("submit_all", "task", []any{asks, asks}).with(fields{"group": group, "after": group}))...)
+	u.want(op("status", followers[0]), fields{"status": "waiting", "wait_reason": "delayed", "after": group})
+	u.want(op("cancel", parked), true)
+	for _, id := range followers {
+		u.want(op("wait", id), fields{"group": group, "succeeded": 3, "failed": 2, "cancelled": 1})
+	}
+	u.want(op("wait", submit(fields{"after": u.own("empty")})), fields{"group": u.own("empty"), "succeeded": 0, "failed": 0, "cancelled": 0})
+	u.want(op("wait", submit(nil)), nil)
+}
+
 func conformCancellation(u sdkUser) {
 	delayed := u.submit(nil, fields{"delay": day})
 	u.want(op("status", delayed), fields{"status": "waiting", "wait_reason": "delayed"})
@@ -55,10 +102,7 @@ func conformCancellation(u sdkUser) {
 }
 
 func conformInheritance(u sdkUser) {
-	parent, other, task := u.own("parent"), u.own("other"), "task"
-	if u.is("/inside-node/") {
-		task = "task-node"
-	}
+	parent, other, task := u.own("parent"), u.own("other"), u.callee()
 	// handle performs steps in the handler of a call of a group.
 	handle := func(group string, steps ...step) []outcome {
 		id := must[string](u, op("submit", task, fields{"steps": steps}).with(fields{"group": group}))

@@ -23,6 +23,7 @@ var conformanceCases = map[string]func(sdkUser){
 	"results": conformResults, "errors": conformErrors, "options": conformOptions, "refusals": conformRefusals, "many": conformMany,
 	"groups": conformGroups, "order": conformOrder, "messages": conformMessages, "tables": conformTables, "buckets": conformBuckets,
 	"duplicates": conformDuplicates, "cancellation": conformCancellation, "inheritance": conformInheritance, "selectors": conformSelectors,
+	"unique": conformUnique, "after": conformAfter, "schedules": conformSchedules, "schedule refusals": conformScheduleRefusals,
 }
 
 // outsideClients are those that talk to a cluster over HTTP.
@@ -59,6 +60,7 @@ func TestIntegrationClientsConform(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	c := newClientCluster(t, 1)
+	c.fillPageOfSchedules(t)
 	for _, name := range allClients {
 		t.Run(name, func(t *testing.T) { c.conform(t, name) })
 	}
@@ -91,6 +93,9 @@ func (c clientCluster) conform(t *testing.T, name string, env ...string) {
 	if !strings.HasPrefix(name, "inside-") {
 		d = c.start(t, name, append(c.at(), env...)...)
 	}
+	if !strings.HasSuffix(name, "-fake") { // it runs no schedule
+		defer sdkUser{t, d}.startSchedule()()
+	}
 	for title, conform := range conformanceCases {
 		t.Run(title, func(t *testing.T) { conform(sdkUser{t, d}) })
 	}
@@ -113,6 +118,14 @@ func (c clientCluster) turnCalleesIntoTasks(t *testing.T) {
 func (u sdkUser) submit(payload, options fields) string {
 	u.t.Helper()
 	return must[string](u, op("submit", "task", payload).with(options))
+}
+
+// callee returns the function whose handler uses the client's own SDK, if the client is inside a function.
+func (u sdkUser) callee() string {
+	if u.is("/inside-node/") {
+		return "task-node"
+	}
+	return "task"
 }
 
 func conformResults(u sdkUser) {
@@ -204,6 +217,11 @@ func conformRefusals(u sdkUser) {
 		{"key": strings.Repeat("k", 4097)},
 		{"dedup": strings.Repeat("k", 4097)},
 		{"replace": true},
+		{"unique": strings.Repeat("k", 4097)},
+		{"unique": "k", "dedup": "k", "replace": true},
+		{"after": strings.Repeat("ü", 129)},
+		{"after": " padded"},
+		{"after": "a\nb"},
 		{"delay": 367 * day},
 	} {
 		u.fails(op("submit", "task", 1).with(options), "InvalidRequest")
@@ -292,6 +310,10 @@ func conformMessages(u sdkUser) {
 	}
 	u.fails(op("send", 1).on("queue", "absent"), "NotFound")
 	u.fails(op("send", 1).on("queue", "mail").with(fields{"priority": "urgent"}), "InvalidRequest")
+	if u.is("/go/") { // the others' send has no such options
+		u.fails(op("send", 1).on("queue", "mail").with(fields{"unique": "k"}), "InvalidRequest")
+		u.fails(op("send", 1).on("queue", "mail").with(fields{"after": "g"}), "InvalidRequest")
+	}
 }
 
 func conformTables(u sdkUser) {

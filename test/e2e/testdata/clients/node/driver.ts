@@ -8,6 +8,7 @@ type Fields = Record<string, unknown>;
 type Step = { n: number; on?: string; name?: string; op: string; args?: unknown[]; options?: Fields };
 type Task = {
 	progress?: unknown; needs?: string; crash?: string; status?: number; headers?: number; sleep?: number; record?: string; attribute?: string; steps?: Step[];
+	after?: boolean;
 };
 type Methods = Record<string, (...args: unknown[]) => unknown>;
 
@@ -40,6 +41,9 @@ export const task: covey.Handler<Task> = async (event, context) => {
 	if (event.record) {
 		return covey.table('notes').put(`${event.record}/${context.requestId}`, 1);
 	}
+	if (event.after) {
+		return context.after ?? null;
+	}
 	context.setContentType('application/json');
 	return JSON.stringify(event.attribute ? context.attributes[event.attribute] : event);
 };
@@ -64,6 +68,10 @@ function plain(value: unknown): unknown {
 	if (typeof item?.text === 'function') {
 		return { key: item.key, text: item.text(), revision: item.revision, type: item.contentType, attributes: item.attributes };
 	}
+	const schedule = value as covey.Schedule | undefined;
+	if (schedule?.cron) {
+		return { ...schedule, order_key: schedule.orderKey };
+	}
 	const status = value as covey.Status | undefined;
 	return status?.waitReason ? { ...status, wait_reason: status.waitReason } : value ?? null;
 }
@@ -76,7 +84,7 @@ export async function inside(step: Step): Promise<Fields> {
 		const options = optionsOf(step.options ?? {});
 		const subject = step.on ? (subjects as unknown as Methods)[step.on](step.on === 'select' ? options : step.name) : covey;
 		const value = await (subject as Methods)[camel(step.op)](...step.args ?? [], options);
-		if (step.op !== 'list') {
+		if (!['list', 'schedules'].includes(step.op)) {
 			return { value: plain(value) };
 		}
 		const all = [];

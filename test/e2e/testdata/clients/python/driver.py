@@ -14,6 +14,8 @@ import time
 
 import covey
 
+LISTS = "list", "schedules"
+
 
 def task(event, context):
     if "progress" in event:
@@ -35,6 +37,8 @@ def task(event, context):
         return {"group": context.group, "outcomes": [inside(step) for step in event["steps"]]}
     if "record" in event:
         return covey.table("notes").put(f"{event['record']}/{context.request_id}", 1)
+    if "after" in event:
+        return context.after and context.after._asdict()
     if "attribute" in event:
         return context.attributes.get(event["attribute"])
     return event
@@ -59,6 +63,8 @@ def method_of(step, rename=lambda name: name):
 def plain(value, step):
     if isinstance(value, covey.CallID) and "receipt" in step.get("options", ()):
         return {"id": value, "duplicate": value.duplicate}
+    if isinstance(value, covey.Schedule):
+        return {**vars(value), "next": value.next and value.next.isoformat().replace("+00:00", "Z"), "last": value.last and value.last.isoformat()}
     if isinstance(value, covey.Item):
         return {"key": value.key, "text": value.text(), "revision": value.revision, "type": value.content_type, "attributes": value.attributes}
     if isinstance(value, covey.Reply):
@@ -77,7 +83,7 @@ def inside(step, context=None):
             return {"value": list(threads.map(inside, step["args"]))}
     try:
         value = method_of(step)()
-        return {"value": plain(list(value) if step["op"] == "list" else value, step)}
+        return {"value": plain(list(value) if step["op"] in LISTS else value, step)}
     except covey.Error as err:
         return failure(err)
 
@@ -87,7 +93,7 @@ async def awaited(step):
         return {"value": await asyncio.gather(*map(awaited, step["args"]))}
     try:
         value = method_of(step, lambda name: "await_" if name == "wait" else "a" + name)()
-        return {"value": plain([item async for item in value] if step["op"] == "list" else await value, step)}
+        return {"value": plain([item async for item in value] if step["op"] in LISTS else await value, step)}
     except covey.Error as err:
         return failure(err)
 
