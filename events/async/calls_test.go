@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -40,6 +41,8 @@ type fixture struct {
 	mu    sync.Mutex
 	blobs map[string][]byte // guarded by mu
 	work  func(ctx context.Context, req *plugins.Call) (*plugins.Result, error)
+	// full makes the app's storage seem full.
+	full atomic.Bool
 }
 
 func open(t *testing.T, work func(ctx context.Context, req *plugins.Call) (*plugins.Result, error)) *fixture {
@@ -66,6 +69,13 @@ func open(t *testing.T, work func(ctx context.Context, req *plugins.Call) (*plug
 	o.calls, err = New(Config{
 		Store: backend, Inspector: backend, Blobs: o, View: store.View, Rules: rules, Clock: clock.System{},
 		Fresh: func(context.Context) (*state.View, error) { return store.View(), nil },
+		Dates: func() (time.Time, bool) { return time.Now(), true },
+		Fits: func(context.Context, string, uint64) error {
+			if o.full.Load() {
+				return events.ErrQuota
+			}
+			return nil
+		},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -74,6 +84,7 @@ func open(t *testing.T, work func(ctx context.Context, req *plugins.Call) (*plug
 	cfg.Log, cfg.Store, cfg.Invoker, cfg.Blobs, cfg.Sender = backend, backend, o, o, o
 	cfg.Notify = func(context.Context, string, string, notify.Event) error { return errors.ErrUnsupported }
 	cfg.Rules = rules
+	cfg.RunSchedule = o.calls.RunSchedule
 	cfg.Exists = func(string, dispatch.Destination) bool { return true }
 	cfg.Source = func(app string, to dispatch.Destination) *clusterpb.Source {
 		return &clusterpb.Source{Kind: to.Kind, App: app, Name: to.Name}

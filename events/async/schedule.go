@@ -70,44 +70,46 @@ func (s Schedule) replacing(old *eventspb.Item) (*eventspb.Txn, error) {
 }
 
 // PutSchedule creates or replaces a schedule, and sets the times of its runs. It refuses one whose call would be refused now.
-func (c *Calls) PutSchedule(ctx context.Context, s Schedule) error {
+// A dry run stores nothing.
+func (c *Calls) PutSchedule(ctx context.Context, s Schedule, dryRun bool) error {
 	call := s.call()
 	if _, err := c.prepareRun(ctx, s, call); err != nil || call.Refused != nil {
 		return errors.Join(err, call.Refused)
 	}
 	for {
-		err := c.tryPutSchedule(ctx, s)
+		txn, err := c.planSchedule(ctx, s)
+		if err != nil || dryRun {
+			return err
+		}
+		_, err = c.cfg.Store.Commit(ctx, txn)
 		if _, changed := errors.AsType[*events.ConditionError](err); !changed {
 			return err
 		}
 	}
 }
 
-func (c *Calls) tryPutSchedule(ctx context.Context, s Schedule) error {
+// planSchedule returns the transaction that stores a schedule in place of the present one.
+func (c *Calls) planSchedule(ctx context.Context, s Schedule) (*eventspb.Txn, error) {
 	item, err := c.cfg.Store.Get(ctx, scheduleName(s.App), s.itemKey())
 	if err != nil {
-		return fmt.Errorf("look for the schedule %q: %w", s.Key, err)
+		return nil, fmt.Errorf("look for the schedule %q: %w", s.Key, err)
 	}
 	old, err := readSchedule(s.App, item)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	s.LastUnixMs = old.GetLastUnixMs()
 	s.NextUnixMs = old.GetNextUnixMs() // a program that stores its schedules again and again must not lose a run that is due
 	if item == nil || s.GetCron() != old.GetCron() || s.GetZone() != old.GetZone() {
 		now, _ := c.cfg.Dates()
 		if err := s.advance(now); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	if s.GetNextUnixMs() == 0 {
-		return errdefs.New(errdefs.ErrInvalid, fmt.Sprintf("the schedule %q has no run in the future", s.GetCron()))
+		return nil, errdefs.New(errdefs.ErrInvalid, fmt.Sprintf("the schedule %q has no run in the future", s.GetCron()))
 	}
-	txn, err := s.replacing(item)
-	if err == nil {
-		_, err = c.cfg.Store.Commit(ctx, txn)
-	}
-	return err
+	return s.replacing(item)
 }
 
 // DeleteSchedule deletes a schedule, whose function need not exist. It returns events.ErrNotFound if there is none.

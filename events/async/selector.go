@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/dispatch"
@@ -251,7 +253,21 @@ func (c *Calls) addResults(ctx context.Context, app string, calls []*Status) err
 }
 
 // Group returns the counts of an app's group, which include its messages in queues. It first waits
-// until none of them waits or runs, for up to wait and at most events.MaxWait.
+// until none of them waits or runs, for up to wait and at most events.MaxWait. Such a wait also covers the calls
+// that are still rows of an outbox, so it ends only when the counts have stayed the same while those were moved.
 func (c *Calls) Group(ctx context.Context, app, group string, wait time.Duration) (*eventspb.GroupInfo, error) {
-	return c.cfg.Inspector.CountGroup(ctx, app, group, wait)
+	until := time.Now().Add(min(wait, events.MaxWait))
+	for earlier := (*eventspb.GroupInfo)(nil); ; {
+		info, err := c.cfg.Inspector.CountGroup(ctx, app, group, max(time.Until(until), 0))
+		if err != nil || wait <= 0 || c.cfg.Outboxes == nil {
+			return info, err
+		}
+		if info.GetWaiting()+info.GetRunning() > 0 || proto.Equal(info, earlier) {
+			return info, nil
+		}
+		if some, err := c.cfg.Outboxes.AwaitOutboxes(ctx, app); !some || err != nil {
+			return info, err
+		}
+		earlier = info
+	}
 }

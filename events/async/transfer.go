@@ -32,6 +32,9 @@ type Outboxes interface {
 	Find(ctx context.Context, app, id string) (*Unmoved, error)
 	// Cancel removes such a call, and reports whether it was still a row.
 	Cancel(ctx context.Context, app, id string) (bool, error)
+	// AwaitOutboxes returns once the rows that were committed before have been moved, except for those whose task cannot be called.
+	// It reports whether the app has an outbox. After a few seconds, it gives up with events.ErrUnavailable.
+	AwaitOutboxes(ctx context.Context, app string) (some bool, _ error)
 }
 
 // Unmoved is a call that is still a row.

@@ -230,13 +230,18 @@ func (m *Manager) CheckFeed(ctx context.Context, view *state.View, t *clusterpb.
 	if f == nil || !state.IsEngine(view.Connection(state.AppName(f.App), f.Connection)) {
 		return nil // the state machine refuses other connections
 	}
-	if engine := m.engineOf(view, f); engine != nil && !slices.Contains(engine.Kinds, f.Kind) {
+	v, err := view.Resolve(state.AppName(f.App), state.FunctionName(t.GetFunction()), t.GetQualifier(), 0)
+	startsJob := err == nil && v.IsJob()
+	switch engine := m.engineOf(view, f); {
+	case engine == nil:
+	case !slices.Contains(engine.Kinds, f.Kind):
 		return fmt.Errorf("connection %s is to %s, which does not serve %s", f.Connection, engine.Name, f.Kind)
-	} else if engine != nil && engine.Copies && t != nil {
+	case engine.Copies && t != nil:
 		return nil
-	} else if v, err := view.Resolve(state.AppName(f.App), state.FunctionName(t.GetFunction()), t.GetQualifier(), 0); err == nil && v.IsJob() && engine != nil && engine.NoJobs {
+	case engine.NoJobs && startsJob:
 		return fmt.Errorf("starting a job from %s is %w; let a function pass the work to a queue", engine.Name, ErrRefused)
-	} else if err := paused(view, f); err != nil && !f.unchanged(m.cfg.View()) {
+	}
+	if err := paused(view, f); err != nil && !f.unchanged(m.cfg.View()) {
 		return errdefs.New(errdefs.ErrConflict, "its server cannot be checked: "+err.Error())
 	}
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)

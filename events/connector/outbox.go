@@ -17,6 +17,7 @@ import (
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/errdefs"
 	"github.com/covey-dev/covey/internal/outbox"
 )
 
@@ -27,6 +28,8 @@ const (
 	MaxRows = 500
 	// The pause between two queries grows with the time since the last row, within these bounds.
 	minPoll, maxPoll = 5 * time.Millisecond, 200 * time.Millisecond
+	// moveTimeout limits the wait for rows that others move.
+	moveTimeout = 5 * time.Second
 	// fullBatch is the number of rows from which a larger batch gains too little to pause for it.
 	fullBatch = 32
 )
@@ -247,4 +250,32 @@ func (m *Manager) Cancel(ctx context.Context, app, id string) (cancelled bool, _
 		}
 	}
 	return false, nil
+}
+
+// AwaitOutboxes implements [async.Outboxes].
+func (m *Manager) AwaitOutboxes(ctx context.Context, app string) (some bool, _ error) {
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, moveTimeout)
+	defer cancel()
+	all := m.outboxes(app)
+	for _, f := range all {
+		if err := m.withMover(ctx, f, func(v *mover) error { return v.awaitMoved(ctx, began) }); err != nil {
+			return true, errdefs.New(events.ErrUnavailable, fmt.Sprintf("calls of the group may still be in outbox/%s: %v", f.Source.GetName(), err))
+		}
+	}
+	return len(all) > 0, nil
+}
+
+// awaitMoved waits until another mover has moved and deleted the rows that were inserted before a time.
+func (v *mover) awaitMoved(ctx context.Context, before time.Time) error {
+	for pause := backoff.New(minPoll, maxPoll); ; {
+		newer := time.Since(before).Truncate(time.Millisecond)
+		rows, err := v.read(ctx, RowQuery{Tasks: callable(v.m.cfg.View(), v.feed)})
+		if err != nil || !slices.ContainsFunc(rows, func(r *Row) bool { return r.Age() >= newer }) {
+			return err
+		}
+		if !pause.Wait(ctx) {
+			return errors.New("its rows are not being moved quickly enough")
+		}
+	}
 }

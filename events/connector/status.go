@@ -236,8 +236,12 @@ func (s *Status) Problems() []error {
 		problems = append(problems, s.Failure.about("connection "+name+" does not work", list))
 	}
 	for _, f := range s.Feeds {
+		subject := f.Name + " cannot use connection " + name
+		if f.IsOutbox() { // its rows may also wait for a task
+			subject = f.Name + " cannot move its rows"
+		}
 		for _, p := range f.Problems {
-			problems = append(problems, p.about(f.Name+" cannot use connection "+name, list))
+			problems = append(problems, p.about(subject, list))
 		}
 		for _, p := range f.Incidents {
 			p.Remedy = cmp.Or(p.Remedy, "check the data") + ", then " + clearing

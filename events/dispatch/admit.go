@@ -40,6 +40,9 @@ func (b *batch) admit(ctx context.Context, t *events.Task) (outcome, bool) {
 	case b.kind != events.KindSend && depthOf(m) > plugins.MaxDepth:
 		return tooDeep(), false
 	}
+	if o, ok := b.confirmGroup(ctx, t.GetAfter()); !ok {
+		return o, false
+	}
 	if err := b.load(ctx, t); err != nil {
 		return loadFailed(t, err), false
 	}
@@ -65,6 +68,19 @@ func (b *batch) admit(ctx context.Context, t *events.Task) (outcome, bool) {
 		}
 	}
 	return outcome{}, true
+}
+
+// confirmGroup reports whether the group that a call follows has surely finished. In an app with an outbox, some of its calls
+// may still have been rows. So the call lets those arrive, and waits for the group again, until the counts stay the same.
+func (b *batch) confirmGroup(ctx context.Context, after *eventspb.After) (outcome, bool) {
+	if after == nil || after.GetConfirmed() || b.d.cfg.AwaitOutboxes == nil {
+		return outcome{}, true
+	}
+	some, err := b.d.cfg.AwaitOutboxes(ctx, b.rule.App)
+	if err != nil {
+		return outcome{kind: notStarted, reason: err.Error()}, false
+	}
+	return outcome{kind: heldBack, followsAgain: true}, !some
 }
 
 // matched reports whether an event has passed its trigger's filter before. The filter may have changed

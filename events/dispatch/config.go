@@ -80,6 +80,8 @@ type Config struct {
 	Notify func(ctx context.Context, app, receiver string, e notify.Event) error
 	// Durable processes and settles a message of a queue whose kind is durable. It may be nil if there are none.
 	Durable func(ctx context.Context, t *events.Task, pace Pace)
+	// AwaitOutboxes is that of async.Outboxes. It may be nil.
+	AwaitOutboxes func(ctx context.Context, app string) (some bool, _ error)
 	// RunSchedule processes and settles a message of the kind events.KindSchedule. It may be nil if there are none.
 	RunSchedule func(ctx context.Context, t *events.Task)
 	// Rules returns the rule for a queue, or nil if it was deleted or has not reached

@@ -119,6 +119,7 @@ func (b *batch) verdict(t *eventspb.Delivery, o *outcome) *eventspb.Settle {
 		o.condition = format.Success
 	case heldBack:
 		s.Verdict = eventspb.Verdict_VERDICT_RELEASE
+		s.FollowsAgain = o.followsAgain
 	case interrupted:
 		s.Verdict = eventspb.Verdict_VERDICT_RELEASE
 		if b.retryOf(t.GetMessage()).Attempts == 1 {

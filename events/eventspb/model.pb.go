@@ -949,7 +949,9 @@ type After struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	// The group's counts when it had no unfinished message left. They are unset while the message is held back.
-	Counts        *GroupInfo `protobuf:"bytes,2,opt,name=counts,proto3" json:"counts,omitempty"`
+	Counts *GroupInfo `protobuf:"bytes,2,opt,name=counts,proto3" json:"counts,omitempty"`
+	// The counts have stayed the same across a Settle.follows_again.
+	Confirmed     bool `protobuf:"varint,3,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -996,6 +998,13 @@ func (x *After) GetCounts() *GroupInfo {
 		return x.Counts
 	}
 	return nil
+}
+
+func (x *After) GetConfirmed() bool {
+	if x != nil {
+		return x.Confirmed
+	}
+	return false
 }
 
 // Schedule is the value of an item that submits a call at the times of a cron expression. The item's key is FUNCTION/KEY.
@@ -1467,7 +1476,9 @@ type Settle struct {
 	// If set, the message's next deliveries add to this Delivery.waited_ms.
 	WaitedMs int64 `protobuf:"varint,12,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`
 	// The handler has run, and has asked for this release; see Delivery.postponements.
-	Postponed     bool `protobuf:"varint,40,opt,name=postponed,proto3" json:"postponed,omitempty"`
+	Postponed bool `protobuf:"varint,40,opt,name=postponed,proto3" json:"postponed,omitempty"`
+	// A release holds the message back for its group again, because further messages may have joined that; see Append.after.
+	FollowsAgain  bool `protobuf:"varint,41,opt,name=follows_again,json=followsAgain,proto3" json:"follows_again,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1589,6 +1600,13 @@ func (x *Settle) GetWaitedMs() int64 {
 func (x *Settle) GetPostponed() bool {
 	if x != nil {
 		return x.Postponed
+	}
+	return false
+}
+
+func (x *Settle) GetFollowsAgain() bool {
+	if x != nil {
+		return x.FollowsAgain
 	}
 	return false
 }
@@ -4804,10 +4822,11 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\tuncounted\x18\x16 \x01(\bR\tuncounted\x12*\n" +
 	"\x05alias\x18\x17 \x01(\v2\x14.covey.events.v1.PutR\x05alias\x12\x16\n" +
 	"\x06unique\x18\x18 \x01(\tR\x06unique\x12\x14\n" +
-	"\x05after\x18\x19 \x01(\tR\x05after\"Q\n" +
+	"\x05after\x18\x19 \x01(\tR\x05after\"o\n" +
 	"\x05After\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x122\n" +
-	"\x06counts\x18\x02 \x01(\v2\x1a.covey.events.v1.GroupInfoR\x06counts\"\xd6\x03\n" +
+	"\x06counts\x18\x02 \x01(\v2\x1a.covey.events.v1.GroupInfoR\x06counts\x12\x1c\n" +
+	"\tconfirmed\x18\x03 \x01(\bR\tconfirmed\"\xd6\x03\n" +
 	"\bSchedule\x12\x12\n" +
 	"\x04cron\x18\x01 \x01(\tR\x04cron\x12\x12\n" +
 	"\x04zone\x18\x02 \x01(\tR\x04zone\x12 \n" +
@@ -4851,7 +4870,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x05token\x18\xc8\x01 \x01(\tR\x05token\x12\x1d\n" +
 	"\texclusive\x18\xb4\x01 \x01(\bR\texclusive\x12\x11\n" +
 	"\x03job\x18\xb5\x01 \x01(\bR\x03job\x12\x15\n" +
-	"\x05fence\x18\xb6\x01 \x01(\x04R\x05fence\"\xa3\x03\n" +
+	"\x05fence\x18\xb6\x01 \x01(\x04R\x05fence\"\xc8\x03\n" +
 	"\x06Settle\x12,\n" +
 	"\x05lease\x18\x01 \x01(\v2\x16.covey.events.v1.LeaseR\x05lease\x122\n" +
 	"\averdict\x18\x02 \x01(\x0e2\x18.covey.events.v1.VerdictR\averdict\x12\x19\n" +
@@ -4867,7 +4886,8 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"extraCalls\x12/\n" +
 	"\x06ending\x18\v \x01(\x0e2\x17.covey.events.v1.EndingR\x06ending\x12\x1b\n" +
 	"\twaited_ms\x18\f \x01(\x03R\bwaitedMs\x12\x1c\n" +
-	"\tpostponed\x18( \x01(\bR\tpostponed\"\xb5\x03\n" +
+	"\tpostponed\x18( \x01(\bR\tpostponed\x12#\n" +
+	"\rfollows_again\x18) \x01(\bR\ffollowsAgain\"\xb5\x03\n" +
 	"\bDelivery\x12,\n" +
 	"\x05lease\x18\x01 \x01(\v2\x16.covey.events.v1.LeaseR\x05lease\x122\n" +
 	"\amessage\x18\x02 \x01(\v2\x18.covey.events.v1.MessageR\amessage\x12\x19\n" +

@@ -1,7 +1,10 @@
 package store
 
 import (
+	"bytes"
 	"slices"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store/storepb"
@@ -23,6 +26,16 @@ func (w *writeTxn) hold(queue string, h *storepb.Header) {
 	h.Hold = &storepb.Hold{Group: w.openGroup(queue, h.GetAfter().GetGroup()), Ticket: w.newID(), DueMs: h.GetDueMs()}
 	h.DueMs = w.after(maxDurationMs)
 	w.maybeFinished = append(w.maybeFinished, h.GetHold().GetGroup())
+}
+
+// holdAgain applies a Settle.follows_again.
+func (w *writeTxn) holdAgain(m liveMessage) {
+	body, earlier := bytes.Clone(m.body), m.GetAfter().GetCounts()
+	w.removeMessage(m.list, m.seq, m.Header)
+	m.After = &eventspb.After{Group: m.GetAfter().GetGroup()}
+	w.hold(m.queue, m.Header)
+	m.Hold.Earlier = earlier
+	w.addMessage(m.list, m.seq, m.Header, append(w.withHeader(m.Header, len(body)), body...))
 }
 
 // noteFinished records a release for each group in maybeFinished that has held messages, and no unfinished one.
@@ -87,6 +100,7 @@ func (w *writeTxn) release(m liveMessage, counts *eventspb.GroupInfo) {
 	now, due := w.state.GetClockMs(), max(m.GetHold().GetDueMs(), m.GetAcceptedMs())
 	m.AcceptedMs += max(now-due, 0)
 	m.After.Counts = counts
+	m.After.Confirmed = proto.Equal(counts, m.GetHold().GetEarlier())
 	m.Hold = nil
 	w.removeDue(m.list, m.seq, m.GetDueMs())
 	m.DueMs = max(due, now)

@@ -48,11 +48,10 @@ func (w *writeTxn) dropMessage(list *storepb.MessageList, seq uint64, h *storepb
 
 // releaseReplaceKey tells the leader which message has waited for one that has just left.
 func (w *writeTxn) releaseReplaceKey(m liveMessage) {
-	if m.GetReplaceKey() == "" {
-		return
-	}
-	if next := w.withReplaceKey(m.list, m.GetReplaceKey()); len(next) > 0 {
-		unblock(w.out, m.queue, next[:1])
+	for _, key := range replaceKeys(m.Header) {
+		if next := w.withReplaceKey(m.list, key); len(next) > 0 {
+			unblock(w.out, m.queue, next[:1])
+		}
 	}
 }
 

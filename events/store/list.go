@@ -66,8 +66,8 @@ func (w *writeTxn) addMessage(s *storepb.MessageList, seq uint64, h *storepb.Hea
 	if h.GetBarrier() {
 		w.put(order, orderKey(s.GetId(), "", seq), emptyValue)
 	}
-	if h.GetReplaceKey() != "" {
-		w.put(replaceable, orderKey(s.GetId(), h.GetReplaceKey(), seq), emptyValue)
+	for _, key := range replaceKeys(h) {
+		w.put(replaceable, orderKey(s.GetId(), key, seq), emptyValue)
 	}
 	if h.GetMark() != nil {
 		w.put(replaceable, orderKey(s.GetId(), markedKey, seq), emptyValue)
@@ -91,8 +91,8 @@ func (w *writeTxn) removeMessage(s *storepb.MessageList, seq uint64, h *storepb.
 	if h.GetBarrier() {
 		w.remove(order, orderKey(s.GetId(), "", seq))
 	}
-	if h.GetReplaceKey() != "" {
-		w.remove(replaceable, orderKey(s.GetId(), h.GetReplaceKey(), seq))
+	for _, key := range replaceKeys(h) {
+		w.remove(replaceable, orderKey(s.GetId(), key, seq))
 	}
 	if h.GetMark() != nil {
 		w.remove(replaceable, orderKey(s.GetId(), markedKey, seq))

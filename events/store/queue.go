@@ -30,7 +30,7 @@ func (w *writeTxn) enqueue(a *eventspb.Append, l *storepb.Envelope) *eventspb.Re
 	h := &storepb.Header{
 		Id: l.GetId(), Key: l.GetKey(), AcceptedUnixMs: w.wallMs, AcceptedMs: w.state.GetClockMs(), Blob: l.GetBlob(),
 		Barrier: l.GetBarrier(), Attempt: 1, DueMs: w.after(a.GetDelayMs()), Transient: a.GetTransient(),
-		Group: w.openGroup(a.GetQueue(), l.GetGroup()), Priority: l.GetPriority(), Uncounted: a.GetUncounted(), ReplaceKey: uniqueKey(a.GetUnique()),
+		Group: w.openGroup(a.GetQueue(), l.GetGroup()), Priority: l.GetPriority(), Uncounted: a.GetUncounted(), UniqueKey: uniqueKey(a.GetUnique()),
 	}
 	if a.GetAfter() != "" {
 		h.After = &eventspb.After{Group: a.GetAfter()}
@@ -109,6 +109,10 @@ func (w *writeTxn) settle(s *eventspb.Settle, c leasedMessage) {
 		}
 		w.postpone(q.GetWaiting(), seq, h, msg, s.GetDelayMs())
 	case eventspb.Verdict_VERDICT_RELEASE:
+		if s.GetFollowsAgain() && h.GetAfter() != nil {
+			w.holdAgain(m)
+			return
+		}
 		if s.GetPostponed() {
 			h.Postponements++
 		}

@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"iter"
 	"strings"
 
@@ -76,7 +77,7 @@ func (v *view) stored(queue string, seq uint64, value []byte) *eventspb.Stored {
 	return &eventspb.Stored{
 		Mark: h.GetMark(), Uncounted: h.GetUncounted(), Queue: queue, Seq: seq, Attempt: h.GetAttempt(), Message: msg, Position: h.GetPosition(),
 		AcceptedMs: h.GetAcceptedMs(), DueMs: h.GetDueMs(), Reason: h.GetReason(), Lost: h.GetLost(), Crashes: h.GetCrashes(), FailedOn: h.GetFailedOn(),
-		GroupId: h.GetGroup(), Priority: h.GetPriority(), ReplaceKey: h.GetReplaceKey(), WaitedMs: h.GetWaitedMs(), Postponements: h.GetPostponements(),
+		GroupId: h.GetGroup(), Priority: h.GetPriority(), ReplaceKey: cmp.Or(h.GetReplaceKey(), h.GetUniqueKey()), WaitedMs: h.GetWaitedMs(), Postponements: h.GetPostponements(),
 		After: h.GetAfter(),
 	}
 }

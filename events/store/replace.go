@@ -37,10 +37,6 @@ func (w *writeTxn) supersede(m liveMessage, a *eventspb.Append, id string) {
 	if m.Header == nil {
 		return
 	}
-	if m.GetReplaceKey() != "" { // it may stand for a unique key
-		w.remove(replaceable, orderKey(m.list.GetId(), m.GetReplaceKey(), m.seq))
-		w.releaseReplaceKey(m)
-	}
 	m.ReplaceKey = a.GetDedup()
 	w.put(replaceable, orderKey(m.list.GetId(), m.GetReplaceKey(), m.seq), emptyValue)
 	if m.GetMark() != nil {

@@ -16,6 +16,16 @@ func uniqueKey(key string) string {
 	return "\x00unique\x00" + key
 }
 
+// replaceKeys returns those of a message. It has two if it is unique, and has been superseded.
+func replaceKeys(h *storepb.Header) (keys []string) {
+	for _, key := range [...]string{h.GetReplaceKey(), h.GetUniqueKey()} {
+		if key != "" {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
 // findUnique returns the receipt of the message that holds a unique key, or nil.
 func (v *view) findUnique(list *storepb.MessageList, key string) *eventspb.Receipt {
 	if key == "" {

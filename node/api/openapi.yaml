@@ -7459,6 +7459,7 @@ components:
         cron:
           description: '`cron` says when to run, as for a trigger: a cron expression, rate(5 minutes) or at(2030-12-24T18:00:00).'
           type: string
+        dry_run: {description: '`dry_run` only checks the schedule, and stores nothing.', type: boolean}
         function: {type: string}
         group:
           description: '`group`, `priority`, `order_key` and `unique` are the options of each call. With `unique`, a run is skipped while the one before has not ended.'
@@ -7510,6 +7511,7 @@ components:
         cron:
           description: '`cron` says when to run, as for a trigger: a cron expression, rate(5 minutes) or at(2030-12-24T18:00:00).'
           type: string
+        dry_run: {description: '`dry_run` only checks the schedule, and stores nothing.', type: boolean}
         group:
           description: '`group`, `priority`, `order_key` and `unique` are the options of each call. With `unique`, a run is skipped while the one before has not ended.'
           type: string

@@ -26,7 +26,8 @@ func (c *Client) WatchGroup(ctx context.Context, app, group string, goOn func(*w
 	if err := wire.CheckGroup(group); err != nil { // a path could not carry it
 		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
-	return follow(ctx, c, appPath(app, "groups", group), url.Values{}, func(g *wire.Group) bool { return !g.Done() && goOn(g) })
+	const brief = "?wait=1ms" // only a wait covers the calls that are still in an outbox
+	return follow(ctx, c, appPath(app, "groups", group), brief, url.Values{}, func(g *wire.Group) bool { return !g.Done() && goOn(g) })
 }
 
 // CancelInvocations cancels the waiting and running calls that a selector matches, and returns their number. The

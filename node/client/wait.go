@@ -29,7 +29,7 @@ func (c *Client) WaitInvocation(ctx context.Context, app, id string) (*wire.Invo
 // attempt, and one at least every ten seconds. If goOn returns false, it returns that status.
 func (c *Client) WatchInvocation(ctx context.Context, app, id string, goOn func(*wire.Invocation) bool) (*wire.Invocation, error) {
 	query := url.Values{}
-	return follow(ctx, c, invocationPath(app, id), query, func(in *wire.Invocation) bool {
+	return follow(ctx, c, invocationPath(app, id), "", query, func(in *wire.Invocation) bool {
 		query.Set("failures", strconv.Itoa(int(in.Failures())))
 		return !in.Done() && goOn(in)
 	})
@@ -42,9 +42,9 @@ func (c *Client) WaitResponse(ctx context.Context, app, id string) (*wire.Invoca
 }
 
 // follow reads a resource whose route takes the parameter wait, until goOn returns false or ctx is done. goOn may
-// change query. If a later request fails, follow returns the last answer with the error.
-func follow[T any](ctx context.Context, c *Client, path string, query url.Values, goOn func(*T) bool) (*T, error) {
-	first, err := get[T](ctx, c, path)
+// change query. The first request has firstQuery instead. If a later one fails, follow returns the last answer with the error.
+func follow[T any](ctx context.Context, c *Client, path, firstQuery string, query url.Values, goOn func(*T) bool) (*T, error) {
+	first, err := get[T](ctx, c, path+firstQuery)
 	if err != nil || !goOn(first) {
 		return first, err
 	}

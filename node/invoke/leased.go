@@ -111,7 +111,10 @@ func (p *Path) Reserve(call *plugins.Call) dispatch.Place {
 func runsHere(call *plugins.Call, ver *state.Version) bool {
 	startsExecution := ver.Config.GetDurable() && !call.Replay
 	isSite := runtimeinfo.Of(ver.Config.GetRuntime()).Code == runtimeinfo.Site
-	return !startsExecution && !isSite && (ver.IsJob() || !followsKey(call, ver))
+	if startsExecution || isSite {
+		return false
+	}
+	return ver.IsJob() || !followsKey(call, ver)
 }
 
 // Fetch implements [dispatch.Invoker].

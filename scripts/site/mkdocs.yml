@@ -66,6 +66,7 @@ nav:
           - Events and triggers: guides/events.md
           - Background calls: guides/calls.md
           - Inside a transaction: guides/transactions.md
+          - Locks, chords and schedules: guides/coordinate.md
           - Groups: guides/groups.md
           - Tables: guides/tables.md
           - Buckets: guides/buckets.md

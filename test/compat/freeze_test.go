@@ -40,7 +40,7 @@ func TestIntegrationFreeze(t *testing.T) {
 	if !t.Run("write", func(t *testing.T) { writeCluster(t, path) }) {
 		return
 	}
-	useCluster(t, path, withProgress)
+	useCluster(t, path, withTasks)
 	writeRecords(t, dir)
 	if *release != "" && !t.Failed() {
 		target := filepath.Join("testdata", *release)
@@ -66,6 +66,7 @@ func writeCluster(t *testing.T, path string) {
 	s.fillBatch()
 	s.fillGroups()
 	s.fillProgress()
+	s.fillTasks()
 	testenv.Poll(t, func() error { return hasEveryKind(s.node.Cluster().View()) })
 
 	identity, err := age.GenerateX25519Identity()
@@ -293,6 +294,30 @@ func (s *shop) fillProgress() {
 	must(t, errOf(s.Submit(ctx, call, client.AsyncOptions{Group: "daily", Priority: wire.PriorityLow, OrderKey: "tray", Key: "issue-1"})))
 	must(t, errOf(s.WaitInvocation(ctx, "press", "jammed")))
 	must(t, errOf(s.PauseTrigger(ctx, "press", "calls")))
+}
+
+// fillTasks leaves an app with tasks, an outbox, schedules, a unique call and a call that follows a group.
+func (s *shop) fillTasks() {
+	t, ctx, c := s.t, s.t.Context(), s.node.Cluster()
+	var code bytes.Buffer
+	must(t, archive.Pack(&code, fstest.MapFS{"tasks.py": {Data: []byte(
+		"import covey\n@covey.task(attempts=7)\ndef grind(n: int): ...\n@covey.task\ndef pack(): ...\n",
+	)}}, archive.Options{}))
+	blob := s.uploadFor("mill", code.String())
+	must(t, errOf(s.Deploy(ctx, "mill", "worker", wire.DeployRequest{FunctionSpec: wire.FunctionSpec{
+		Runtime: "python", Handler: "tasks", MinSandbox: "none", Artifacts: []wire.Artifact{{Digest: blob.Digest, Size: blob.Size}},
+		TaskDefaults: wire.TaskSettings{TimeoutMS: 47_000}, Tasks: map[string]wire.TaskSettings{"pack": {Priority: wire.PriorityHigh}},
+	}})))
+	must(t, c.Submit(ctx, state.Put(&clusterpb.Connection{App: "mill", Name: "db", Url: "postgres://covey@127.0.0.1:1/mill", Paused: true})))
+	must(t, c.Submit(ctx, state.Put(&clusterpb.Source{Kind: "outbox", App: "mill", Name: "main", Connection: "db", Tasks: []string{"grind"}})))
+	grind := &client.Call{App: "mill", Function: "grind", RequestID: "rye", Body: []byte(`{"n":1}`)}
+	must(t, errOf(s.Submit(ctx, grind, client.AsyncOptions{Group: "harvest", Unique: "stone", Delay: 100 * 24 * time.Hour})))
+	pack := &client.Call{App: "mill", Function: "pack", RequestID: "sacks", Body: []byte("{}")}
+	must(t, errOf(s.Submit(ctx, pack, client.AsyncOptions{Group: "harvest", After: "harvest", Delay: 200 * 24 * time.Hour})))
+	for key, cron := range map[string]string{"daily": "0 7 * * *", "yearly": "0 0 1 1 *"} {
+		spec := wire.ScheduleSpec{Key: key, Cron: cron, Zone: "Europe/Berlin", Body: []byte(`{"n":2}`), Group: "farm"}
+		must(t, errOf(s.PutSchedule(ctx, "mill", "grind", spec)))
+	}
 }
 
 // hasEveryKind checks that the state has a row of each kind that a snapshot can hold.

@@ -2,15 +2,19 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"os/exec"
 	"slices"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/covey-dev/covey/node/client/caller"
 )
 
-// callsOfTasks compares the CPU time of a task's submitted calls with that of a Python function that has the same workers and the same work.
-func (b *bench) callsOfTasks(ctx context.Context) error {
+// deployOrders deploys a Python task, and a function that has the same workers and the same work.
+func (b *bench) deployOrders(ctx context.Context, to *nodes) error {
 	code, err := b.writeCode(waiter{files: map[string]string{
 		"main.py":  "def handler(event, context):\n    return event['order'] + len(event['note'])\n",
 		"tasks.py": "import covey\n@covey.task\ndef task(order: int, note: str) -> int:\n    return order + len(note)\n",
@@ -20,56 +24,110 @@ func (b *bench) callsOfTasks(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := b.runCLI(ctx, "deploy", "--yes", code); err != nil {
+	if out, err := exec.CommandContext(ctx, b.covey, "deploy", "--yes", code, "--data-dir", to.members[0].dir).CombinedOutput(); err != nil {
+		return fmt.Errorf("deploy: %w: %s", err, out)
+	}
+	return nil
+}
+
+// callsOfTasks compares the CPU time of the node and its instances for a task's call with that for a function's.
+func (b *bench) callsOfTasks(ctx context.Context) error {
+	if err := b.deployOrders(ctx, b.cluster); err != nil {
 		return err
 	}
-	names := []string{"function", "task"}
-	cpu := map[string][]float64{}
+	return b.compareCPU(ctx, familyCPU, callee{"a call of a function", b.cluster, "function"}, callee{"a call of a task", b.cluster, "task"})
+}
+
+// callsBesideSchedules compares the leader's CPU time for a call in two clusters, of which one has many schedules that are not due.
+func (b *bench) callsBesideSchedules(ctx context.Context) error {
+	other, err := startCluster(ctx, b.covey, b.dir, 1)
+	if err != nil {
+		return err
+	}
+	defer other.stop()
+	if err := errors.Join(b.deployOrders(ctx, b.cluster), b.deployOrders(ctx, other)); err != nil {
+		return err
+	}
+	client, err := other.caller()
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	task, schedules := caller.NewFunction[purchase, int](client, "task"), b.sized(100_000)
+	var storing errgroup.Group
+	storing.SetLimit(64)
+	for i := range schedules {
+		when := caller.When{Cron: fmt.Sprintf("%d %d 29 2 *", i%60, i%24), Zone: "Europe/Berlin"}
+		storing.Go(func() error { return task.Schedule(ctx, fmt.Sprint("customer-", i), when, purchase{i, "the report"}) })
+	}
+	if err := storing.Wait(); err != nil {
+		return err
+	}
+	return b.compareCPU(ctx, processCPU,
+		callee{"the leader, without schedules", b.cluster, "task"}, callee{fmt.Sprintf("the leader, with %s schedules", count(schedules)), other, "task"})
+}
+
+// callee is a function or a task of a cluster with one node.
+type callee struct {
+	row     string
+	cluster *nodes
+	name    string
+}
+
+// compareCPU reports the CPU time for a call of each callee, from alternating rounds. cpu takes the node's process ID.
+func (b *bench) compareCPU(ctx context.Context, cpu func(pid int) time.Duration, base, other callee) error {
+	used := map[callee][]float64{}
 	var ratios []float64
 	for round := range 1 + 3*b.plan.rounds { // the first warms up
-		for _, name := range names {
-			used, err := b.cpuOfSubmitted(ctx, name)
+		for _, c := range []callee{base, other} {
+			micros, err := b.cpuOfSubmitted(ctx, c, cpu)
 			if err != nil {
-				return fmt.Errorf("%s: %w", name, err)
+				return fmt.Errorf("%s: %w", c.row, err)
 			}
-			cpu[name] = append(cpu[name], used)
+			used[c] = append(used[c], micros)
 		}
-		ratios = append(ratios, cpu["task"][round]/cpu["function"][round])
+		ratios = append(ratios, used[other][round]/used[base][round])
 	}
 	ratios = ratios[1:]
 	b.report.add(
-		row{Name: "a call of a function", Cells: []cell{{"CPU µs", number(median(cpu["function"][1:]))}}},
-		row{Name: "a call of a task", Ratio: median(ratios), Cells: []cell{
-			{"CPU µs", number(median(cpu["task"][1:]))},
+		row{Name: base.row, Cells: []cell{{"CPU µs", number(median(used[base][1:]))}}},
+		row{Name: other.row, Ratio: median(ratios), Cells: []cell{
+			{"CPU µs", number(median(used[other][1:]))},
 			{"ratio", number(median(ratios))},
 			{"range", spread([2]float64{slices.Min(ratios), slices.Max(ratios)})},
 		}})
 	return nil
 }
 
-// cpuOfSubmitted returns the microseconds that the node and its instances spend on a call, from its submission to its stored result.
-func (b *bench) cpuOfSubmitted(ctx context.Context, name string) (float64, error) {
-	type order struct {
-		Order int    `json:"order"`
-		Note  string `json:"note"`
-	}
-	node := b.cluster.members[0]
-	client, err := caller.New(caller.Config{Addresses: []string{node.api}, Token: b.cluster.token})
+// purchase is the input of the function and the task.
+type purchase struct {
+	Order int    `json:"order"`
+	Note  string `json:"note"`
+}
+
+func (c *nodes) caller() (*caller.Client, error) {
+	return caller.New(caller.Config{Addresses: []string{c.members[0].api}, Token: c.token})
+}
+
+// cpuOfSubmitted returns the microseconds that a call takes, from its submission to its stored result.
+func (b *bench) cpuOfSubmitted(ctx context.Context, to callee, cpu func(pid int) time.Duration) (float64, error) {
+	client, err := to.cluster.caller()
 	if err != nil {
 		return 0, err
 	}
 	defer client.Close()
-	calls := slices.Repeat([]caller.Submission[order]{{Input: order{7, "leave it at the door"}}}, b.sized(2000))
-	before := familyCPU(node.pid())
-	if _, err := caller.NewFunction[order, int](client, name).SubmitAll(ctx, calls); err != nil {
+	calls := slices.Repeat([]caller.Submission[purchase]{{Input: purchase{7, "leave it at the door"}}}, b.sized(2000))
+	pid, queue := to.cluster.members[0].pid(), "async/"+to.name
+	before := cpu(pid)
+	if _, err := caller.NewFunction[purchase, int](client, to.name).SubmitAll(ctx, calls); err != nil {
 		return 0, err
 	}
-	queues, err := b.cluster.awaitEmpty(ctx, "async/"+name, time.Minute)
+	queues, err := to.cluster.awaitEmpty(ctx, queue, time.Minute)
 	if err != nil {
 		return 0, err
 	}
-	if q, found := queues["async/"+name]; !found || pending(q)+int(q.Dead) > 0 {
+	if q, found := queues[queue]; !found || pending(q)+int(q.Dead) > 0 {
 		return 0, fmt.Errorf("not all calls have succeeded: %+v", queues)
 	}
-	return micros(familyCPU(node.pid())-before) / float64(len(calls)), nil
+	return micros(cpu(pid)-before) / float64(len(calls)), nil
 }

@@ -27,6 +27,7 @@ func (b *bench) taskSteps() []step {
 		{name: "tasks django", nodes: noNodes, run: b.tasksBesideCelery, timeout: 3 * b.plan.timeout},
 		{name: "tasks deploy", nodes: noNodes, run: b.deploysOfTasks, timeout: 2 * b.plan.timeout},
 		{name: "tasks call", nodes: 1, run: b.callsOfTasks},
+		{name: "tasks schedules", nodes: 1, run: b.callsBesideSchedules, timeout: 2 * b.plan.timeout},
 	}
 }
 

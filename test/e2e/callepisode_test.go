@@ -53,9 +53,16 @@ func newEpisode(m *modelRun, number int) *episode {
 	// Each episode leans towards some options, so that its few calls meet.
 	orderKeys := anyOf(r, []string{""}, []string{e.name("o")}, []string{"", e.name("o"), e.name("p")})
 	keys := anyOf(r, []string{""}, []string{e.name("k")}, []string{"", e.name("k"), e.name("l")})
+	uniqueKeys := anyOf(r, []string{""}, []string{""}, []string{"", e.name("u"), e.name("u")})
+	followed := anyOf(r, []string{""}, []string{""}, []string{"", "", e.name("g")})
 	for id := callmodel.ID(1); id <= callmodel.MaxCalls; id++ {
 		o := &callmodel.Options{Group: e.group(r), OrderKey: anyOf(r, orderKeys...), Dedup: anyOf(r, keys...), Parked: r.IntN(7) == 0}
 		o.Replace = o.Dedup != "" && r.IntN(2) == 0
+		if o.After = anyOf(r, followed...); o.After != "" {
+			o.OrderKey = "" // a call of its group could wait behind it for ever
+		} else if !o.Replace {
+			o.Unique = anyOf(r, uniqueKeys...)
+		}
 		e.options[id] = o
 		if last := len(e.requests) - 1; last >= 0 && r.IntN(3) == 0 {
 			e.requests[last] = append(e.requests[last], id)
@@ -271,7 +278,7 @@ func (e *episode) submit(r *rand.Rand, request int) {
 	for _, id := range ids {
 		o := e.options[id]
 		options := wire.CallOptions{
-			Group: o.Group, OrderKey: o.OrderKey, Dedup: o.Dedup, Replace: o.Replace,
+			Group: o.Group, OrderKey: o.OrderKey, Dedup: o.Dedup, Replace: o.Replace, Unique: o.Unique, After: o.After,
 			Priority: anyOf(same, wire.PriorityHigh, wire.PriorityNormal, wire.PriorityLow), DelayMS: anyOf[int64](same, 0, 0, 0, 300),
 		}
 		if o.Parked {
@@ -301,9 +308,9 @@ func (e *episode) submit(r *rand.Rand, request int) {
 	if !found && record.End != callmodel.Unanswered {
 		e.run.t.Errorf("the submission %s was refused", in.Key)
 	}
-	for _, id := range ids {
+	for i, id := range ids {
 		answer := answers[e.name(id)]
-		record.Events = append(record.Events, callmodel.Submit{Call: id, Options: e.options[id], Got: e.callID(answer.ID), Duplicate: answer.Duplicate})
+		record.Events = append(record.Events, callmodel.Submit{Call: id, Options: e.options[id], Got: e.callID(answer.ID), Duplicate: answer.Duplicate, More: i < len(ids)-1})
 	}
 	e.record(record)
 }
@@ -313,6 +320,7 @@ func headersOf(call wire.Submission) http.Header {
 	for name, value := range map[string]string{
 		wire.HeaderAsync: "true", wire.HeaderRequestID: call.ID, wire.HeaderGroup: call.Group, wire.HeaderPriority: call.Priority, wire.HeaderOrderKey: call.OrderKey,
 		wire.HeaderIdempotencyKey: call.Dedup, wire.HeaderReplace: fmt.Sprint(call.Replace), wire.HeaderDelay: fmt.Sprint(call.DelayMS),
+		wire.HeaderUnique: call.Unique, wire.HeaderAfter: call.After,
 	} {
 		if !slices.Contains([]string{"", "false", "0"}, value) {
 			header.Set(name, value)

@@ -223,6 +223,14 @@ func (m *modelRun) answer(conn net.Conn) {
 		return
 	}
 	begin := callmodel.Begin{Call: id, Run: callmodel.Run(script.Run)}
+	followed := ""
+	if n := sign.After; n != nil {
+		followed = n.Group
+		begin.Followed = callmodel.Counts{callmodel.Succeeded: int(n.Succeeded), callmodel.Failed: int(n.Failed), callmodel.Cancelled: int(n.Cancelled)}
+	}
+	if want := e.options[id].After; followed != want {
+		m.t.Errorf("%s has learnt of the group %q, want %q", sign.RequestID, followed, want)
+	}
 	var event callmodel.Event = begin
 	switch {
 	case sign.Script == nil:
@@ -270,7 +278,7 @@ func (m *modelRun) judge() {
 		}
 	}
 	m.t.Logf("%d of %d episodes break the model, after a search of %v; they had %v", len(broken), len(m.episodes), time.Since(start), tried)
-	for _, kind := range []string{"disturbed true", "runs", "cancel true", "cancel false", "duplicate", "replaced", "cancelled some", "redriven some", "failed", "succeeded"} {
+	for _, kind := range []string{"disturbed true", "runs", "cancel true", "cancel false", "duplicate", "replaced", "cancelled some", "redriven some", "failed", "succeeded", "unique", "followed some"} {
 		if tried[kind] == 0 {
 			m.t.Errorf("no episode had %q", kind)
 		}
@@ -283,7 +291,9 @@ func kindOf(event callmodel.Event, answered bool) string {
 	}
 	switch e := event.(type) {
 	case callmodel.Submit:
-		if e.Got != e.Call {
+		if e.Got != e.Call && e.Dedup == "" {
+			return "unique"
+		} else if e.Got != e.Call {
 			return "duplicate"
 		}
 	case callmodel.Cancel:
@@ -300,6 +310,9 @@ func kindOf(event callmodel.Event, answered bool) string {
 		}
 		return e.Status.String()
 	case callmodel.Begin:
+		if e.Followed != (callmodel.Counts{}) {
+			return "followed some"
+		}
 		return "runs"
 	}
 	return "other"

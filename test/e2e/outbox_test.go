@@ -138,7 +138,7 @@ func TestIntegrationOutboxMakesCallsOfCommittedRows(t *testing.T) {
 	testenv.Slow(t)
 	a := newOutboxApp(t, 1, throughPgBouncer)
 	for _, step := range []func(*outboxApp){
-		onlyACommitMakesACall, rowsKeepTheirOptions, invalidRowsBecomeDeadLetters, rowsWaitForTheirTask, aFullQuotaLosesNoRow, theStatusNamesAStuckOutbox,
+		onlyACommitMakesACall, rowsKeepTheirOptions, aGroupIncludesItsRows, invalidRowsBecomeDeadLetters, rowsWaitForTheirTask, aFullQuotaLosesNoRow, theStatusNamesAStuckOutbox,
 	} {
 		step(a)
 	}
@@ -200,6 +200,34 @@ func rowsKeepTheirOptions(a *outboxApp) {
 	}
 }
 
+// aGroupIncludesItsRows asks right after a commit, when an idle outbox has hardly moved the rows yet.
+func aGroupIncludesItsRows(a *outboxApp) {
+	ctx := a.Context()
+	commit := func(group string) {
+		time.Sleep(time.Second) // sleeps so that the outbox is polled less often
+		_, err := mailTask.SubmitAll(ctx, []ledger.Order{{HoldMS: 200}, aNote}, tasks.WithGroup(group), tasks.WithTx(a.pool))
+		check(a.T, err)
+	}
+	commit("awaited")
+	if n, err := a.api.WaitGroup(ctx, a.name, "awaited"); err != nil || n.Succeeded != 2 {
+		a.Errorf("the wait ends with %+v, %v", n, err)
+	}
+	commit("followed")
+	follower, err := a.api.InvokeAsync(ctx, &client.Call{Function: "mail", Body: []byte("{}")}, client.AsyncOptions{After: "followed", Group: "followed"})
+	check(a.T, err)
+	if got := a.succeeds(follower).After; got == nil || got.Succeeded != 2 {
+		a.Errorf("the call that follows the group has learnt %+v", got)
+	}
+
+	first := a.commit(mailTask, tasks.WithUnique("u"), tasks.WithDelay(time.Hour))
+	second := a.commit(mailTask, tasks.WithUnique("u"))
+	a.awaitRows("0")
+	if s := a.status(second); s.ID != first {
+		a.Errorf("the ID of a second call with the unique key of %s leads to %+v", first, s)
+	}
+	check(a.T, a.api.CancelInvocation(ctx, a.name, first))
+}
+
 func invalidRowsBecomeDeadLetters(a *outboxApp) {
 	for _, row := range []struct{ name, options, reason string }{
 		{"mail", `not JSON`, "read its options"},
@@ -247,7 +275,7 @@ func aFullQuotaLosesNoRow(a *outboxApp) {
 		return nil
 	})
 	id := a.commit(mailTask)
-	a.awaitAlert("outbox/default/main cannot use")
+	a.awaitAlert("outbox/default/main cannot move its rows")
 	if s := a.status(id); s.Status != wire.InvocationWaiting {
 		a.Errorf("the call is %+v", s)
 	}

@@ -35,7 +35,7 @@ func (g itemCommands) command() *cobra.Command {
 	list := &cobra.Command{
 		Use: "list [APP/]TABLE[:PREFIX]", Short: "List the items of a table",
 		Long: `List the items of a table. A typed table's items appear as plain JSON, one on each line,
-with sets as lists and binary values in base64. Such a table takes no PREFIX.`,
+with sets as lists and binary values in base64.`,
 		Example: "  covey item list users\n  covey item list users:eu/ -o json",
 		Args:    exactly(1, "TABLE or TABLE:PREFIX"), ValidArgsFunction: g.sourceNames("table"),
 		RunE: g.eachEntry(g.parseEntry, g.list),

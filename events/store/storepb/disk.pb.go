@@ -266,7 +266,9 @@ type Hold struct {
 	// An ID, which orders the messages that wait for the group.
 	Ticket uint64 `protobuf:"varint,2,opt,name=ticket,proto3" json:"ticket,omitempty"`
 	// The Header.due_ms that the message would have otherwise.
-	DueMs         int64 `protobuf:"varint,3,opt,name=due_ms,json=dueMs,proto3" json:"due_ms,omitempty"`
+	DueMs int64 `protobuf:"varint,3,opt,name=due_ms,json=dueMs,proto3" json:"due_ms,omitempty"`
+	// The counts with which it was released before a Settle.follows_again.
+	Earlier       *eventspb.GroupInfo `protobuf:"bytes,4,opt,name=earlier,proto3" json:"earlier,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -320,6 +322,13 @@ func (x *Hold) GetDueMs() int64 {
 		return x.DueMs
 	}
 	return 0
+}
+
+func (x *Hold) GetEarlier() *eventspb.GroupInfo {
+	if x != nil {
+		return x.Earlier
+	}
+	return nil
 }
 
 // MessageList holds a queue's live messages or its dead letters.
@@ -824,7 +833,7 @@ type Header struct {
 	// The ID of its group, or 0.
 	Group    uint64            `protobuf:"varint,17,opt,name=group,proto3" json:"group,omitempty"`
 	Priority eventspb.Priority `protobuf:"varint,18,opt,name=priority,proto3,enum=covey.events.v1.Priority" json:"priority,omitempty"`
-	// The dedup key, if it was appended with Replace, or a key that stands for Append.unique.
+	// The dedup key, if it was appended with Replace.
 	ReplaceKey string `protobuf:"bytes,19,opt,name=replace_key,json=replaceKey,proto3" json:"replace_key,omitempty"`
 	// The last Settle.waited_ms.
 	WaitedMs int64 `protobuf:"varint,20,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`
@@ -837,6 +846,8 @@ type Header struct {
 	Postponements uint32          `protobuf:"varint,40,opt,name=postponements,proto3" json:"postponements,omitempty"`
 	After         *eventspb.After `protobuf:"bytes,41,opt,name=after,proto3" json:"after,omitempty"`
 	Hold          *Hold           `protobuf:"bytes,42,opt,name=hold,proto3" json:"hold,omitempty"`
+	// The replace key that stands for Append.unique.
+	UniqueKey     string `protobuf:"bytes,43,opt,name=unique_key,json=uniqueKey,proto3" json:"unique_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1058,6 +1069,13 @@ func (x *Header) GetHold() *Hold {
 		return x.Hold
 	}
 	return nil
+}
+
+func (x *Header) GetUniqueKey() string {
+	if x != nil {
+		return x.UniqueKey
+	}
+	return ""
 }
 
 // Group counts the messages of an app that name one group.
@@ -1564,11 +1582,12 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\aRelease\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\x04R\x05group\x12\x14\n" +
 	"\x05until\x18\x02 \x01(\x04R\x05until\x122\n" +
-	"\x06counts\x18\x03 \x01(\v2\x1a.covey.events.v1.GroupInfoR\x06counts\"K\n" +
+	"\x06counts\x18\x03 \x01(\v2\x1a.covey.events.v1.GroupInfoR\x06counts\"\x81\x01\n" +
 	"\x04Hold\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\x04R\x05group\x12\x16\n" +
 	"\x06ticket\x18\x02 \x01(\x04R\x06ticket\x12\x15\n" +
-	"\x06due_ms\x18\x03 \x01(\x03R\x05dueMs\"w\n" +
+	"\x06due_ms\x18\x03 \x01(\x03R\x05dueMs\x124\n" +
+	"\aearlier\x18\x04 \x01(\v2\x1a.covey.events.v1.GroupInfoR\aearlier\"w\n" +
 	"\vMessageList\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x14\n" +
@@ -1607,7 +1626,7 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\x05group\x18\n" +
 	" \x01(\tR\x05group\x125\n" +
 	"\bpriority\x18\v \x01(\x0e2\x19.covey.events.v1.PriorityR\bpriority\x12/\n" +
-	"\x06pieces\x18\xea\x03 \x03(\v2\x16.covey.events.v1.PieceR\x06pieces\"\xaf\x06\n" +
+	"\x06pieces\x18\xea\x03 \x03(\v2\x16.covey.events.v1.PieceR\x06pieces\"\xce\x06\n" +
 	"\x06Header\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12(\n" +
@@ -1638,7 +1657,9 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\tuncounted\x18  \x01(\bR\tuncounted\x12$\n" +
 	"\rpostponements\x18( \x01(\rR\rpostponements\x12,\n" +
 	"\x05after\x18) \x01(\v2\x16.covey.events.v1.AfterR\x05after\x12(\n" +
-	"\x04hold\x18* \x01(\v2\x14.covey.store.v1.HoldR\x04hold\"\xeb\x01\n" +
+	"\x04hold\x18* \x01(\v2\x14.covey.store.v1.HoldR\x04hold\x12\x1d\n" +
+	"\n" +
+	"unique_key\x18+ \x01(\tR\tuniqueKey\"\xeb\x01\n" +
 	"\x05Group\x12\x14\n" +
 	"\x05scope\x18\x01 \x01(\x04R\x05scope\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12-\n" +
@@ -1731,24 +1752,25 @@ var file_events_store_storepb_disk_proto_goTypes = []any{
 var file_events_store_storepb_disk_proto_depIdxs = []int32{
 	2,  // 0: covey.store.v1.State.releases:type_name -> covey.store.v1.Release
 	17, // 1: covey.store.v1.Release.counts:type_name -> covey.events.v1.GroupInfo
-	4,  // 2: covey.store.v1.Queue.waiting:type_name -> covey.store.v1.MessageList
-	4,  // 3: covey.store.v1.Queue.dead:type_name -> covey.store.v1.MessageList
-	18, // 4: covey.store.v1.Envelope.priority:type_name -> covey.events.v1.Priority
-	19, // 5: covey.store.v1.Envelope.pieces:type_name -> covey.events.v1.Piece
-	18, // 6: covey.store.v1.Header.priority:type_name -> covey.events.v1.Priority
-	20, // 7: covey.store.v1.Header.mark:type_name -> covey.events.v1.Mark
-	21, // 8: covey.store.v1.Header.after:type_name -> covey.events.v1.After
-	3,  // 9: covey.store.v1.Header.hold:type_name -> covey.store.v1.Hold
-	12, // 10: covey.store.v1.Group.shares:type_name -> covey.store.v1.Share
-	22, // 11: covey.store.v1.Item.item:type_name -> covey.events.v1.Item
-	23, // 12: covey.store.v1.Item.timer:type_name -> covey.events.v1.Timer
-	24, // 13: covey.store.v1.DedupEntry.receipts:type_name -> covey.events.v1.Receipt
-	0,  // 14: covey.store.v1.Garbage.kind:type_name -> covey.store.v1.Garbage.Kind
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	17, // 2: covey.store.v1.Hold.earlier:type_name -> covey.events.v1.GroupInfo
+	4,  // 3: covey.store.v1.Queue.waiting:type_name -> covey.store.v1.MessageList
+	4,  // 4: covey.store.v1.Queue.dead:type_name -> covey.store.v1.MessageList
+	18, // 5: covey.store.v1.Envelope.priority:type_name -> covey.events.v1.Priority
+	19, // 6: covey.store.v1.Envelope.pieces:type_name -> covey.events.v1.Piece
+	18, // 7: covey.store.v1.Header.priority:type_name -> covey.events.v1.Priority
+	20, // 8: covey.store.v1.Header.mark:type_name -> covey.events.v1.Mark
+	21, // 9: covey.store.v1.Header.after:type_name -> covey.events.v1.After
+	3,  // 10: covey.store.v1.Header.hold:type_name -> covey.store.v1.Hold
+	12, // 11: covey.store.v1.Group.shares:type_name -> covey.store.v1.Share
+	22, // 12: covey.store.v1.Item.item:type_name -> covey.events.v1.Item
+	23, // 13: covey.store.v1.Item.timer:type_name -> covey.events.v1.Timer
+	24, // 14: covey.store.v1.DedupEntry.receipts:type_name -> covey.events.v1.Receipt
+	0,  // 15: covey.store.v1.Garbage.kind:type_name -> covey.store.v1.Garbage.Kind
+	16, // [16:16] is the sub-list for method output_type
+	16, // [16:16] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_events_store_storepb_disk_proto_init() }

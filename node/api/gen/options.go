@@ -120,7 +120,6 @@ func goOptions() ([]byte, error) {
 		cases += fmt.Sprintf("case %q:\n"+parse[o.Type.Kind()]+"\n", o.host, o.Name)
 	}
 	return format.Source(fmt.Appendf(nil, `// %s
-// Package calls has the options and the limits of submitted calls for the SDK, whose module cannot import package wire.
 package calls
 
 import (

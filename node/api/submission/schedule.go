@@ -28,7 +28,7 @@ func PutSchedule(ctx context.Context, calls Calls, app, function string, in wire
 		Cron: in.Cron, Zone: in.Zone, Qualifier: in.Qualifier, ContentType: cmp.Or(in.ContentType, "application/json"), Body: in.Body, Attributes: attributes,
 		Group: in.Group, Priority: in.Priority, OrderKey: in.OrderKey, Unique: in.Unique,
 	}}
-	err = calls.PutSchedule(ctx, s)
+	err = calls.PutSchedule(ctx, s, in.DryRun)
 	return scheduleOf(s), err
 }
 

@@ -30,7 +30,7 @@ type Calls interface {
 	CancelAll(ctx context.Context, app string, sel async.Selector) (int, error)
 	RedriveAll(ctx context.Context, app string, sel async.Selector) (int, error)
 	DeleteAll(ctx context.Context, app string, sel async.Selector) (int, error)
-	PutSchedule(ctx context.Context, s async.Schedule) error
+	PutSchedule(ctx context.Context, s async.Schedule, dryRun bool) error
 	DeleteSchedule(ctx context.Context, app, function, key string) error
 	Schedules(ctx context.Context, app, function, marker string, limit int) (async.SchedulePage, error)
 }

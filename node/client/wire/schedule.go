@@ -30,6 +30,8 @@ type ScheduleSpec struct {
 	Priority string `json:"priority,omitempty" enum:"high,normal,low"`
 	OrderKey string `json:"order_key,omitempty"`
 	Unique   string `json:"unique,omitempty"`
+	// DryRun only checks the schedule, and stores nothing.
+	DryRun bool `json:"dry_run,omitempty"`
 }
 
 // Validate returns why a cluster would refuse the schedule, or nil. It does not parse the expression.

@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/covey-dev/covey/plugins/frame"
+	"github.com/covey-dev/covey/plugins/sdk/go/internal/hosting"
 	"github.com/covey-dev/covey/plugins/sdk/go/internal/value"
 )
 
@@ -19,12 +20,10 @@ import (
 // is the attribute "covey-content-type", in both directions.
 type Platform func(ctx context.Context, op, target string, attributes map[string]string, payload []byte) (output []byte, replyAttributes map[string]string, err error)
 
-type platformKey struct{}
-
 // WithPlatform returns a context whose host calls go to p, for testing a handler
 // without a node. ctx should come from [NewContext].
 func WithPlatform(ctx context.Context, p Platform) context.Context {
-	return context.WithValue(ctx, platformKey{}, p)
+	return context.WithValue(ctx, hosting.PlatformKey{}, p)
 }
 
 // hostReply is the result of a host call.
@@ -53,7 +52,7 @@ func callHost(ctx context.Context, request *frame.HostRequest, payload []byte) (
 var errNoCall = errors.New("the context does not belong to a call")
 
 func route(ctx context.Context, request *frame.HostRequest, payload []byte) (*hostReply, error) {
-	if p, ok := ctx.Value(platformKey{}).(Platform); ok {
+	if p, ok := ctx.Value(hosting.PlatformKey{}).(Platform); ok {
 		return callFake(ctx, p, request, payload)
 	}
 	c := fromContext(ctx)

@@ -45,8 +45,8 @@ func (o Outcome) String() string { return [...]string{"none", "success", "error"
 
 // Options are those of a call that the rules depend on.
 type Options struct {
-	Group, OrderKey, Dedup string
-	Replace                bool
+	Group, OrderKey, Dedup, Unique, After string
+	Replace                               bool
 	// Parked means that the call's delay outlasts the history.
 	Parked bool
 }
@@ -65,6 +65,8 @@ type Submit struct {
 	*Options
 	Got       ID
 	Duplicate bool
+	// More means that the request has a further call.
+	More bool
 }
 
 // Cancel cancels a call by its ID.
@@ -107,6 +109,8 @@ type Begin struct {
 	Call   ID
 	Run    Run
 	Faulty bool
+	// Followed is what the handler has learnt of the group that its call follows.
+	Followed Counts
 }
 
 // Return says that a handler is about to return.
@@ -115,7 +119,10 @@ type Return struct {
 	Outcome Outcome
 }
 
-func (e Submit) concerns(_ ID, o *Options) bool  { return e.Replace && o.Dedup == e.Dedup }
+func (e Submit) concerns(_ ID, o *Options) bool {
+	return e.Replace && o.Dedup == e.Dedup || shared(e.Unique, o.Unique)
+}
+
 func (e Cancel) concerns(id ID, _ *Options) bool { return id == e.Call }
 func (e Selection) concerns(id ID, o *Options) bool {
 	return id == e.Call || e.Call == 0 && o.Group == e.Group
@@ -130,3 +137,6 @@ type set uint32
 func (s set) has(id ID) bool { return s&(1<<id) != 0 }
 func (s *set) add(id ID)     { *s |= 1 << id }
 func (s *set) remove(id ID)  { *s &^= 1 << id }
+
+// shared reports whether two calls have a key or a name in common.
+func shared(a, b string) bool { return a != "" && a == b }

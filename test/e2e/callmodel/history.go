@@ -184,6 +184,9 @@ func (s *search) try(m move) bool {
 	done[m.record]++
 	optional := r.End == Unanswered && int(done[m.record]) == len(r.Events)
 	for _, next := range event.apply(m.state, r.End != Unanswered) {
+		if submit, _ := event.(Submit); !submit.More {
+			next = next.release()
+		}
 		if pointless := optional && next == m.state; !pointless && s.from(position{next, string(done)}) {
 			return true
 		}
@@ -195,7 +198,7 @@ func (s *search) try(m move) bool {
 			continue
 		}
 		for _, next := range m.state.steps(ID(id)) {
-			if s.try(move{position{next, m.done}, m.record}) {
+			if s.try(move{position{next.release(), m.done}, m.record}) {
 				return true
 			}
 		}
@@ -203,8 +206,15 @@ func (s *search) try(m move) bool {
 	return false
 }
 
-// concerned returns the live calls that an event concerns, and those for which they wait.
+// concerned returns the live calls that an event concerns, and those for which they wait. Any event may
+// come before or after a release, so each concerns the held calls, and the groups that they follow.
 func (s state) concerned(e Event) (ids set) {
+	for id := range s.calls {
+		if c := &s.calls[id]; c.held() {
+			ids.add(ID(id))
+			ids |= s.liveIn(c.After)
+		}
+	}
 	for range s.calls { // as often as a chain of calls can be long
 		for id := range s.calls {
 			if c := &s.calls[id]; c.live() && (ids.has(ID(id)) || e.concerns(ID(id), c.Options)) {

@@ -29,6 +29,9 @@ func TestModelTellsRightFromWrong(t *testing.T) {
 	t.Parallel()
 	plain, ordered, parked := &Options{Group: "g"}, &Options{Group: "g", OrderKey: "o"}, &Options{Group: "g", OrderKey: "o", Parked: true}
 	keyed, elsewhere, replacing := &Options{Group: "g", Dedup: "k"}, &Options{Group: "h", Dedup: "k"}, &Options{Group: "g", Dedup: "k", Replace: true}
+	unique, uniqueElsewhere := &Options{Group: "g", Unique: "u"}, &Options{Group: "h", Unique: "u"}
+	follower, inside := &Options{Group: "h", After: "g"}, &Options{Group: "g", After: "g"}
+	told := func(id ID, run Run, n Counts) Begin { return Begin{Call: id, Run: run, Followed: n} }
 	submit := func(id ID, o *Options) Event { return Submit{Call: id, Options: o, Got: id} }
 	duplicate := func(id, of ID, o *Options) Event { return Submit{Call: id, Options: o, Got: of, Duplicate: true} }
 	begin := func(id ID, run Run) Begin { return Begin{Call: id, Run: run} }
@@ -74,6 +77,19 @@ func TestModelTellsRightFromWrong(t *testing.T) {
 		{"the last call waits for the attempt", true, []Event{submit(1, keyed), first, submit(2, replacing), submit(3, replacing), begin(3, 2)}, Read{2, Cancelled, false, 3, 0}, fail},
 		{"replace drops a dead letter", false, []Event{submit(1, keyed), first, giveUp, is(1, Failed, 1), submit(2, replacing)}, redrive(0), redrive(1)},
 		{"a redriven call goes last", false, []Event{submit(1, ordered), submit(2, ordered), first, giveUp, redrive(1)}, begin(2, 2), begin(1, 2)},
+		{"redriven calls keep their order", false, []Event{submit(2, ordered), submit(1, ordered), begin(2, 2), Return{begin(2, 2), FinalError}, first, giveUp, redrive(2)}, begin(2, 3), begin(1, 3)},
+		{"a unique key counts across groups", false, []Event{submit(1, unique), first}, duplicate(2, 1, uniqueElsewhere), submit(2, uniqueElsewhere)},
+		{"a unique key outlasts an error", false, []Event{submit(1, unique), first, fail}, duplicate(2, 1, unique), submit(2, unique)},
+		{"an ended call frees its unique key", false, []Event{submit(1, unique), first, giveUp, is(1, Failed, 1)}, submit(2, unique), duplicate(2, 1, unique)},
+		{"so does a cancelled one", false, []Event{submit(1, unique), first, cancel}, submit(2, unique), duplicate(2, 1, unique)},
+		{"unique calls never overlap", false, []Event{submit(1, unique), first, cancel, submit(2, unique), begin(2, 2)}, is(1, Cancelled, 0), succeed},
+		{"nor after a redrive", false, []Event{submit(1, unique), first, giveUp, submit(2, unique), redrive(1)}, begin(2, 2), begin(1, 2)},
+		{"a call waits for its group", true, []Event{submit(1, parked), submit(2, follower)}, is(2, Waiting, 0), begin(2, 1)},
+		{"it learns the counts", false, []Event{submit(1, plain), submit(2, follower), first, giveUp}, told(2, 2, Counts{Failed: 1}), told(2, 2, Counts{Succeeded: 1})},
+		{"later calls change nothing", false, []Event{submit(1, parked), submit(2, follower), cancel, submit(3, parked), Cancel{3, true}}, told(2, 1, Counts{Cancelled: 1}), told(2, 1, Counts{Cancelled: 2})},
+		{"followers do not wait for each other", false, []Event{submit(1, parked), submit(2, inside), submit(3, inside), cancel, told(2, 1, Counts{Cancelled: 1})}, told(3, 2, Counts{Cancelled: 1}), begin(3, 2)},
+		{"a released call is unfinished", false, []Event{submit(1, plain), submit(2, &Options{Group: "g", After: "g", Parked: true}), first, succeed, submit(3, follower), Cancel{2, true}}, told(3, 2, Counts{Succeeded: 1, Cancelled: 1}), told(3, 2, Counts{Cancelled: 1})},
+		{"a request counts as a whole", false, []Event{Submit{Call: 1, Options: follower, Got: 1, More: true}, submit(2, parked)}, is(1, Waiting, 0), first},
 		{"counts agree with statuses", true, []Event{submit(1, plain), first, cancel, succeed}, Count{"g", Counts{Cancelled: 1}}, Count{"g", Counts{Succeeded: 1}}},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -5,6 +5,11 @@
 // cannot see. history.go searches for an order of a concurrent history that the specification allows.
 package callmodel
 
+import (
+	"math/bits"
+	"slices"
+)
+
 // Attempts is how many attempts the function's trigger gives a call.
 const Attempts = 2
 
@@ -21,7 +26,9 @@ type call struct {
 	// replacedBy has the calls that have replaced it. There are several if its attempt has outlasted them.
 	replacedBy set
 	deadLetter bool
-	failures   uint8
+	// failedAfter has the dead letters that a redrive puts before this one, because they were ahead of it with one of its keys.
+	failedAfter set
+	failures    uint8
 	// run is the handler's run in the present attempt, or in the one that has ended the call. outcome is what it has returned.
 	run     Run
 	outcome Outcome
@@ -29,11 +36,20 @@ type call struct {
 	wasDue bool
 	// selectedBy has the requests that have selected the call, and must still act on it.
 	selectedBy set
+	// released means that the group which the call follows has been without an unfinished call. followed has its counts of that moment.
+	released bool
+	followed Counts
 }
 
 func (c *call) live() bool    { return c.status == Waiting || c.status == Running }
 func (c *call) stopped() bool { return c.wasCancelled || c.replacedBy != 0 }
-func (c *call) due() bool     { return c.status == Waiting && !c.Parked && !c.stopped() && c.ahead == 0 }
+func (c *call) held() bool    { return c.live() && c.After != "" && !c.released }
+func (c *call) blocked() bool { return c.Parked || c.held() || c.ahead != 0 }
+func (c *call) due() bool     { return c.status == Waiting && !c.stopped() && !c.blocked() }
+
+func (c *call) takesTurnsWith(o *call) bool {
+	return shared(c.OrderKey, o.OrderKey) || shared(c.Unique, o.Unique)
+}
 
 // state is comparable, and passed by value.
 type state struct {
@@ -45,13 +61,74 @@ type state struct {
 // enqueue puts a call at the end of the queue.
 func (s state) enqueue(id ID) state {
 	c := &s.calls[id]
-	*c = call{Options: c.Options, holdsKey: c.holdsKey, wasDue: c.wasDue, ahead: c.ahead, status: Waiting}
+	*c = call{Options: c.Options, holdsKey: c.holdsKey, wasDue: c.wasDue, ahead: c.ahead, released: c.released, followed: c.followed, status: Waiting}
 	for other, o := range s.calls {
-		if ID(other) != id && o.live() && c.OrderKey != "" && o.OrderKey == c.OrderKey {
+		s.calls[other].failedAfter.remove(id)
+		if ID(other) != id && o.live() && c.takesTurnsWith(&o) {
 			c.ahead.add(ID(other))
 		}
 	}
 	return s
+}
+
+// count returns the counts of a group.
+func (s *state) count(group string) (n Counts) {
+	for _, c := range s.calls {
+		if c.status != Absent && c.Group == group {
+			n[c.status]++
+		}
+	}
+	return n
+}
+
+// liveIn returns the unfinished calls of a group.
+func (s *state) liveIn(group string) (ids set) {
+	for id := range s.calls {
+		if c := &s.calls[id]; c.live() && c.Group == group {
+			ids.add(ID(id))
+		}
+	}
+	return ids
+}
+
+// finished reports whether all unfinished calls of a group are held for that group.
+func (s *state) finished(group string) bool {
+	left := s.liveIn(group)
+	for id := range s.calls {
+		if c := &s.calls[id]; c.held() && c.After == group {
+			left.remove(ID(id))
+		}
+	}
+	return left == 0
+}
+
+// release follows each request and each step. It releases the held calls that wait for no other, all at one instant.
+func (s state) release() state {
+	next := s
+	for id := range s.calls {
+		if c := &s.calls[id]; c.held() && s.finished(c.After) {
+			n := s.count(c.After)
+			next.calls[id].released = true
+			next.calls[id].followed = Counts{Succeeded: n[Succeeded], Failed: n[Failed], Cancelled: n[Cancelled]}
+		}
+	}
+	return next
+}
+
+// uniqueHolder returns the call that a submission with a unique key gets instead of its own, or 0.
+func (s *state) uniqueHolder(key string) ID {
+	var holders set
+	for id := range s.calls {
+		if o := &s.calls[id]; o.live() && shared(key, o.Unique) && !o.stopped() {
+			holders.add(ID(id))
+		}
+	}
+	for id := range s.calls { // a redrive can add a second one, which waits for the first
+		if holders.has(ID(id)) && s.calls[id].ahead&holders == 0 {
+			return ID(id)
+		}
+	}
+	return 0
 }
 
 // end is the only way in which a call ends.
@@ -62,8 +139,16 @@ func (s state) end(id ID, status Status) state {
 	if status == Cancelled {
 		c.run = 0
 	}
+	if !c.deadLetter && !c.wasDue { // no handler can learn them any more
+		c.released, c.followed = false, Counts{}
+	}
 	for other := range s.calls {
-		s.calls[other].ahead.remove(id)
+		o := &s.calls[other]
+		o.ahead.remove(id)
+		if bothDead := c.deadLetter && o.deadLetter; bothDead && o != c && c.takesTurnsWith(o) {
+			c.failedAfter |= o.failedAfter
+			c.failedAfter.add(ID(other))
+		}
 	}
 	return s
 }
@@ -146,6 +231,10 @@ func (e Submit) apply(s state, answered bool) (next []state) {
 			return append(next, only(s, !answered || e.Got == ID(id) && e.Duplicate)...)
 		}
 	}
+	if holder := s.uniqueHolder(e.Unique); holder != 0 {
+		c.duplicateOf = holder
+		return append(next, only(s, !answered || e.Got == holder && e.Duplicate)...)
+	}
 	for id := range s.calls {
 		o := &s.calls[id]
 		if !sameKey(o) || !e.Replace {
@@ -190,6 +279,16 @@ func (e Selection) apply(s state, _ bool) []state {
 	return []state{s}
 }
 
+// byFailure returns all IDs, each after those of its failedAfter.
+func (s *state) byFailure() (ids []int) {
+	for id := range s.calls {
+		ids = append(ids, id)
+	}
+	earlier := func(id int) int { return bits.OnesCount32(uint32(s.calls[id].failedAfter)) }
+	slices.SortStableFunc(ids, func(a, b int) int { return earlier(a) - earlier(b) })
+	return ids
+}
+
 // apply acts on all calls at one instant, so none of them starts in between. It may leave out those that have come to
 // match since the selection, and need not count those that are being cancelled already.
 func (e Affect) apply(s state, answered bool) []state {
@@ -198,7 +297,7 @@ func (e Affect) apply(s state, answered bool) []state {
 		count int
 	}
 	choices := []choice{{s, 0}}
-	for id := range s.calls {
+	for _, id := range s.byFailure() {
 		c := s.calls[id]
 		if !e.matches(ID(id), &c) {
 			continue
@@ -234,12 +333,7 @@ func (e Read) apply(s state, _ bool) []state {
 }
 
 func (e Count) apply(s state, _ bool) []state {
-	var want Counts
-	for _, c := range s.calls {
-		if c.status != Absent && c.Group == e.Group {
-			want[c.status]++
-		}
-	}
+	want := s.count(e.Group)
 	if unreported := want[Running] - e.Got[Running]; s.disturbed && unreported > 0 {
 		want[Running] -= unreported
 		want[Waiting] += unreported
@@ -250,6 +344,9 @@ func (e Count) apply(s state, _ bool) []state {
 // apply needs a lease, which may be older than a cancellation. Only a node that was frozen or killed may have lost it.
 func (e Begin) apply(s state, _ bool) []state {
 	c := &s.calls[e.Call]
+	if e.Followed != c.followed {
+		return nil
+	}
 	next := only(s, e.Faulty && s.disturbed && c.wasDue)
 	leased := c.status == Running && c.run == 0
 	c.run = e.Run

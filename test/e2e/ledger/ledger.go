@@ -3,6 +3,8 @@ package ledger
 import (
 	"strconv"
 	"time"
+
+	"github.com/covey-dev/covey/plugins/frame"
 )
 
 const (
@@ -69,6 +71,8 @@ type Execution struct {
 	RequestID string    `json:"request_id"`
 	Attempt   int       `json:"attempt"`
 	Began     time.Time `json:"began"`
+	// After is nil unless the call has followed a group.
+	After *frame.After `json:"after,omitempty"`
 }
 
 // Name returns a unique name for the execution.

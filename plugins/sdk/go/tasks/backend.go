@@ -30,7 +30,6 @@ type invoker interface {
 // cluster is a backend whose calls outlast their submission.
 type cluster interface {
 	invoker
-	scheduler
 	wait(ctx context.Context, id string) ([]byte, error)
 	cancel(ctx context.Context, id string) error
 }
@@ -64,9 +63,12 @@ var (
 // names the cluster, as for an empty caller.Config.
 func Connect(c *caller.Client) { connected.Store(c) }
 
+// isFaked reports whether a test has given ctx a covey.Platform, which then gets every request.
+func isFaked(ctx context.Context) bool { return ctx.Value(hosting.PlatformKey{}) != nil }
+
 // backendOf returns the way to a task, and the context to use with it.
 func backendOf(ctx context.Context, task string) (context.Context, cluster, error) {
-	if ctx.Value(hosting.CallKey{}) != nil {
+	if ctx.Value(hosting.CallKey{}) != nil || isFaked(ctx) {
 		return ctx, inside(task), nil
 	}
 	if node := instance.Load(); node != nil { // a goroutine of the worker that belongs to no call
@@ -81,7 +83,7 @@ func backendOf(ctx context.Context, task string) (context.Context, cluster, erro
 			return ctx, nil, fmt.Errorf("%w; to run tasks at once in a test, set %s=1", err, eagerVariable)
 		}
 	}
-	return ctx, outside{caller.NewFunction[any, caller.Raw](client, task)}, nil
+	return ctx, outside{client, task}, nil
 }
 
 // inside reaches the task of that name through the function's node.
@@ -113,11 +115,16 @@ func (inside) cancel(ctx context.Context, id string) error         { return cove
 
 // outside reaches a task through the cluster's API.
 type outside struct {
-	function *caller.Function[any, caller.Raw]
+	client *caller.Client
+	task   string
+}
+
+func (to outside) function() *caller.Function[any, caller.Raw] {
+	return caller.NewFunction[any, caller.Raw](to.client, to.task)
 }
 
 func (to outside) submit(ctx context.Context, input any, o callOptions) (receipt, error) {
-	r, err := to.function.Submit(ctx, input, o.outside...)
+	r, err := to.function().Submit(ctx, input, o.outside...)
 	return receipt{Receipt: covey.Receipt{ID: r.ID, Duplicate: r.Duplicate}}, translate(err)
 }
 
@@ -126,7 +133,7 @@ func (to outside) submitAll(ctx context.Context, inputs []any, o callOptions) (r
 	for i, input := range inputs {
 		calls[i].Input = input
 	}
-	all, err := to.function.SubmitAll(ctx, calls, o.outside...)
+	all, err := to.function().SubmitAll(ctx, calls, o.outside...)
 	for _, r := range all {
 		receipts = append(receipts, receipt{Receipt: covey.Receipt{ID: r.ID, Duplicate: r.Duplicate}})
 	}
@@ -134,17 +141,17 @@ func (to outside) submitAll(ctx context.Context, inputs []any, o callOptions) (r
 }
 
 func (to outside) invoke(ctx context.Context, input any, o callOptions) ([]byte, error) {
-	output, err := to.function.Invoke(ctx, input, caller.WithTrace(o.request().Attributes.Get(frame.OptionTrace)))
+	output, err := to.function().Invoke(ctx, input, caller.WithTrace(o.request().Attributes.Get(frame.OptionTrace)))
 	return output, translate(err)
 }
 
 func (to outside) wait(ctx context.Context, id string) ([]byte, error) {
-	output, err := to.function.Wait(ctx, id)
+	output, err := to.function().Wait(ctx, id)
 	return output, translate(err)
 }
 
 func (to outside) cancel(ctx context.Context, id string) error {
-	return translate(to.function.Cancel(ctx, id))
+	return translate(to.function().Cancel(ctx, id))
 }
 
 // translate makes an error of package caller also match those of package covey, so that the same code works in both places.

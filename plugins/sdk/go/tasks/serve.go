@@ -41,6 +41,11 @@ func (t *Task[In, Out]) Handle(handler func(ctx context.Context, in In) (Out, er
 	}
 }
 
+// HandleErr is like Handle for a handler without an output. Its calls have the zero Out.
+func (t *Task[In, Out]) HandleErr(handler func(ctx context.Context, in In) error) covey.Option {
+	return t.Handle(func(ctx context.Context, in In) (none Out, _ error) { return none, handler(ctx, in) })
+}
+
 // Serve runs the program as a function that has the tasks, and does not return. Besides the results of
 // [Task.Handle], it takes covey.OnInit and covey.OnShutdown.
 //

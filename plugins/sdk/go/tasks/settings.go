@@ -45,7 +45,7 @@ func Priority(p covey.Priority) Setting { return func(t *frame.Task) { t.Priorit
 // Job gives each call an instance of its own, in which it may run for up to a day.
 func Job() Setting { return func(t *frame.Task) { t.Job = true } }
 
-// Schedule runs the task with the zero value as its input. expression is a schedule trigger's, such as "0 2 * * *".
+// Schedule runs the task with the zero value as its input. expression is a schedule trigger's, such as "0 2 * * *" or "rate(5 minutes)".
 // zone is a name such as "Europe/Berlin", or "" for UTC.
 func Schedule(expression, zone string) Setting {
 	return func(t *frame.Task) {

@@ -8,7 +8,8 @@
 //	thumbnail, err := call.Wait(ctx)
 //
 // Outside a function, calls go to the cluster that [Connect] or the environment names. With the
-// environment variable COVEY_EAGER=1, a submission runs its handler at once, without a cluster.
+// environment variable COVEY_EAGER=1, a submission runs its handler at once, without a cluster. A context
+// from covey.WithPlatform sends every submission to that platform instead, also one with a transaction.
 package tasks
 
 import (
@@ -34,16 +35,15 @@ type Task[In, Out any] struct {
 	// handler is nil until Handle is called.
 	handler atomic.Pointer[hosting.Task]
 	// eagerSchedules holds the task's schedules while calls run at once.
-	eagerSchedules func() scheduler
+	eagerSchedules *caller.Function[In, caller.Raw]
 }
 
 // New declares a task. Its name must differ from those of the app's other tasks and functions.
 func New[In, Out any](name string, settings ...Setting) *Task[In, Out] {
-	t := &Task[In, Out]{declared: frame.Task{Name: name}}
+	t := &Task[In, Out]{declared: frame.Task{Name: name}, eagerSchedules: caller.Fake[In, caller.Raw](nil)}
 	for _, set := range settings {
 		set(&t.declared)
 	}
-	t.eagerSchedules = sync.OnceValue(func() scheduler { return outside{caller.Fake[any, caller.Raw](nil)} })
 	t.lossy = sync.OnceValue(func() error {
 		return errors.Join(checkFields(reflect.TypeFor[In]()), checkFields(reflect.TypeFor[Out]()))
 	})
@@ -116,6 +116,8 @@ func (t *Task[In, Out]) send(ctx context.Context, input any, options []Option, r
 		o := optionsOf(options)
 		if err := t.lossy(); err != nil {
 			return err
+		} else if isFaked(ctx) {
+			return request(ctx, inside(t.Name()), o)
 		} else if isEager() {
 			return request(ctx, eager{t.handler.Load()}, o)
 		} else if o.tx != nil {

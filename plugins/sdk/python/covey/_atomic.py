@@ -30,17 +30,24 @@ async def awith_default(task: str, options: dict[str, Any]) -> dict[str, Any]:
     return {**options, "tx": await on_djangos_thread(_enclosing)} if _may_join(task, options) else options
 
 
-def defer(task: str, options: Mapping[str, object], key: str, change: Callable[[], object]) -> bool:
-    """Leave the change of a schedule to the commit of the enclosing atomic(), and return whether there is one. No outbox takes schedules."""
+Action = Callable[[], object]
+
+
+def defer(task: str, options: Mapping[str, object], key: str, change: Action, check: Action = lambda: None) -> bool:
+    """Leave the change of a schedule to the commit of the enclosing atomic(), and return whether there is one. No outbox takes schedules.
+
+    check runs first, because an error after the commit reaches nobody.
+    """
     connection = _in_atomic() if _may_join(task, options) else None
     if connection is not None:
+        check()
         connection.on_commit(_after_commit(change, lambda _: f"the schedule {key!r} of {task} may not be changed"))
     return connection is not None
 
 
-async def adefer(task: str, options: Mapping[str, object], key: str, change: Callable[[], object]) -> bool:
+async def adefer(task: str, options: Mapping[str, object], key: str, change: Action, check: Action = lambda: None) -> bool:
     """The async version of defer."""
-    return _may_join(task, options) and bool(await on_djangos_thread(lambda: defer(task, options, key, change)))
+    return _may_join(task, options) and bool(await on_djangos_thread(lambda: defer(task, options, key, change, check)))
 
 
 def _may_join(task: str, options: Mapping[str, object]) -> bool:

@@ -84,6 +84,10 @@ class Schedules:
 
     put, aput = _sync_and_async(_put)
 
+    def check(self, spec: bytes) -> None:
+        """Raise the error with which the cluster would refuse a schedule."""
+        self.put(json.dumps({**json.loads(spec), "dry_run": True}).encode())
+
     def _delete(self, key: str) -> Generator[Any, Any, bool]:
         try:
             yield "unschedule", self._name, b"", "", _options(None, key=checked_key(key))

@@ -140,16 +140,16 @@ class Task:
     def schedule(self, key: str, cron: str, /, *args: Any, **kwargs: Any) -> None:
         """Create or replace the task's schedule with a key, as covey.schedule does. The arguments are checked as in submit.
 
-        Inside Django's atomic(), this happens after the commit. With the option tx=False, it happens at once.
+        Inside Django's atomic(), the cluster checks the schedule now, and stores it after the commit, or at once with the option tx=False.
         """
         schedules, spec = self._schedules(), self._spec(key, cron, self.bind(*args, **kwargs))
-        if not _atomic.defer(self.name, self._options, key, lambda: schedules.put(spec)):
+        if not _atomic.defer(self.name, self._options, key, lambda: schedules.put(spec), lambda: schedules.check(spec)):
             schedules.put(spec)
 
     async def aschedule(self, key: str, cron: str, /, *args: Any, **kwargs: Any) -> None:
         """The async version of schedule."""
         schedules, spec = self._schedules(), self._spec(key, cron, self.bind(*args, **kwargs))
-        if not await _atomic.adefer(self.name, self._options, key, lambda: schedules.put(spec)):
+        if not await _atomic.adefer(self.name, self._options, key, lambda: schedules.put(spec), lambda: schedules.check(spec)):
             await schedules.aput(spec)
 
     def unschedule(self, key: str) -> bool:

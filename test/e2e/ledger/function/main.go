@@ -56,6 +56,9 @@ func (f *function) note(ctx context.Context) (ledger.Execution, error) {
 		Instance: f.instance, Number: f.number.Add(1), Pid: os.Getpid(), Node: call.Node, Function: call.Function,
 		RequestID: call.RequestID, Attempt: call.Attempt, Began: time.Now(),
 	}
+	if ended, ok := covey.After(ctx); ok {
+		e.After = &ended
+	}
 	line, err := json.Marshal(e)
 	if err != nil {
 		return e, err

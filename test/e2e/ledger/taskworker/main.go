@@ -40,6 +40,9 @@ func handle(ctx context.Context, in ledger.Order) (any, error) {
 		Instance: instance, Number: number.Add(1), Pid: os.Getpid(), Node: call.Node, Function: call.Function,
 		RequestID: call.RequestID, Attempt: call.Attempt, Began: time.Now(),
 	}
+	if ended, ok := covey.After(ctx); ok {
+		e.After = &ended
+	}
 	covey.Logger(ctx).Info("running " + call.Task)
 	select {
 	case <-time.After(time.Duration(in.HoldMS) * time.Millisecond):

@@ -1,6 +1,5 @@
 // Code generated from wire.CallOptions by make generate. DO NOT EDIT.
 
-// Package calls has the options and the limits of submitted calls for the SDK, whose module cannot import package wire.
 package calls
 
 import (

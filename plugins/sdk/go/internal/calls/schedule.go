@@ -1,3 +1,4 @@
+// Package calls has the options, the limits and the schedules of submitted calls for the SDK, whose module cannot import package wire.
 package calls
 
 import "time"

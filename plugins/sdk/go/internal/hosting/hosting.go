@@ -31,6 +31,9 @@ type Task struct {
 // CallKey is the context key of the current call, which is a [Call].
 type CallKey struct{}
 
+// PlatformKey is the context key of the covey.Platform that a test has put in the place of a node.
+type PlatformKey struct{}
+
 // Call is what a runtime needs of a call. Package runtimesdk describes the methods.
 type Call interface {
 	Disconnected() bool

@@ -234,8 +234,10 @@ class Node(http.server.BaseHTTPRequestHandler):
 
     def do_PUT(self):
         spec = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        self.changes.append(spec["key"])
-        self.answer(400 if spec.get("group") == "refused" else 200, {})
+        if not spec.get("dry_run"):
+            self.changes.append(spec["key"])
+        is_refused = spec["cron"] == "never" or (spec.get("group") == "refused" and not spec.get("dry_run"))
+        self.answer(400 if is_refused else 200, {})
 
     def do_DELETE(self):
         self.changes.append(urlsplit(self.path).query)
@@ -315,6 +317,13 @@ class Django(unittest.TestCase):
                 self.ship.options(tx=False).schedule("at once", "0 6 * * *", 3)
                 transaction.set_rollback(rolls_back)
             self.assertEqual((Node.changes, take()), (["at once"] if rolls_back else ["at once", "a", "b", "key=c", "key=d"], []))
+
+    def test_an_invalid_schedule_raises_before_the_commit(self):
+        Node.changes.clear()
+        with self.assertNoLogs("covey"), transaction.atomic():
+            for schedule in self.ship.schedule, async_to_sync(self.ship.aschedule):
+                self.assertRaises(covey.Error, schedule, "nightly", "never", 1)
+        self.assertEqual(Node.changes, [])
 
     def test_a_schedule_that_is_refused_after_the_commit_is_logged(self):
         with self.assertLogs("covey", "ERROR") as logs, transaction.atomic():
