@@ -382,7 +382,22 @@ func (l *leader) browse(ctx context.Context, req *eventspb.BrowseRequest) (*even
 			l.leases.setState(s)
 		}
 	})
-	return res, unavailable(err)
+	if err != nil {
+		return nil, unavailable(err)
+	}
+	if req.GetId() != "" && len(res.GetMessages()) == 1 && l.hasLeft(res.GetMessages()[0]) {
+		return l.browse(ctx, req)
+	}
+	return res, nil
+}
+
+// hasLeft reports whether a message seems to wait only because it was settled after it was read, which has ended its lease.
+func (l *leader) hasLeft(s *eventspb.Stored) bool {
+	if s.GetState() != eventspb.State_STATE_READY {
+		return false
+	}
+	_, live, err := l.store.FindLine(s.GetQueue(), s.GetSeq())
+	return !live && err == nil
 }
 
 // setState fills in a message's state and lease holder, which the store does not track.
