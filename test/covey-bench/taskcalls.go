@@ -78,8 +78,10 @@ type callee struct {
 func (b *bench) compareCPU(ctx context.Context, cpu func(pid int) time.Duration, base, other callee) error {
 	used := map[callee][]float64{}
 	var ratios []float64
-	for round := range 1 + 3*b.plan.rounds { // the first warms up
-		for _, c := range []callee{base, other} {
+	turns := []callee{base, other}
+	for round := range 1 + 10*b.plan.rounds { // the first warms up, and a single round varies by a third
+		slices.Reverse(turns)
+		for _, c := range turns {
 			micros, err := b.cpuOfSubmitted(ctx, c, cpu)
 			if err != nil {
 				return fmt.Errorf("%s: %w", c.row, err)
