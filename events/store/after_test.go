@@ -122,6 +122,11 @@ func TestCountsAreConfirmedOnceTheyStayTheSame(t *testing.T) {
 	again(1)
 	again(2)
 	expect(false, nil)
+	for _, stale := range []eventspb.Verdict{eventspb.Verdict_VERDICT_RELEASE, eventspb.Verdict_VERDICT_DEAD} {
+		if res := l.apply(&eventspb.Txn{Settles: []*eventspb.Settle{settle(followerQueue, 1, 1, stale)}})[0]; res.GetRefusal() == nil {
+			t.Fatalf("an earlier lease has settled a held message with %v", stale)
+		}
+	}
 	l.end(callQueue, 1, eventspb.Verdict_VERDICT_DONE)
 	expect(false, &eventspb.GroupInfo{Succeeded: 1})
 	again(1)

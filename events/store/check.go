@@ -109,14 +109,15 @@ func (w *writeTxn) isSettling(c *eventspb.Lease) bool {
 	})
 }
 
-// findLeased returns a lease's message if it is still live and on the same attempt.
+// findLeased returns a lease's message if it is still live and on the same attempt. A message that has gone back
+// to wait for its group has no valid lease, though the leader may still settle it to end it for its mark.
 func (w *writeTxn) findLeased(c *eventspb.Lease) (*storepb.Header, []byte) {
 	q := w.findQueue(c.GetQueue())
 	if q == nil {
 		return nil, nil
 	}
 	h, msg := w.message(q.GetWaiting().GetId(), c.GetSeq())
-	if h.GetAttempt() != c.GetAttempt() {
+	if h.GetAttempt() != c.GetAttempt() || h.GetHold() != nil && h.GetMark() == nil {
 		return nil, nil
 	}
 	return h, msg
