@@ -273,6 +273,8 @@ func fill(m protoreflect.Message) {
 		switch field := m.Descriptor().Fields().Get(i); {
 		case field.IsMap():
 			m.Mutable(field).Map().Set(protoreflect.ValueOfString("name").MapKey(), protoreflect.ValueOfString("value"))
+		case field.IsList() && field.Kind() == protoreflect.StringKind:
+			m.Mutable(field).List().Append(protoreflect.ValueOfString("value"))
 		case field.IsList():
 			fill(m.Mutable(field).List().AppendMutable().Message())
 		case field.Message() != nil:
@@ -299,6 +301,7 @@ func TestEveryFieldOfADeliveryCrossesOrIsWithheld(t *testing.T) {
 	want.Message.Group, want.Message.Priority, want.WaitedMs = "", 0, 0 // only a built-in queue takes turns
 	want.Unhurried = false                                              // only the cluster commits outcomes together
 	want.Postponements = 0                                              // only a built-in queue delays without an attempt
+	want.After = nil                                                    // only a built-in queue follows a group
 	// A connector must not name blobs or objects, which the node would read and write for it.
 	want.Message.Pieces, want.Message.Sha256, want.Message.Input, want.Message.Output = nil, nil, nil, nil
 	if err != nil || !proto.Equal(got.Tasks[0].Delivery, want) {

@@ -306,3 +306,7 @@ func TestStoredCallsCanBeAskedFor(t *testing.T) {
 func (*fakeCalls) Wait(_ context.Context, _ string, from *async.Status, _ time.Duration, _ uint32) (*async.Status, error) {
 	return from, nil
 }
+
+func (*fakeCalls) Schedules(context.Context, string, string, string, int) (async.SchedulePage, error) {
+	return async.SchedulePage{}, nil
+}

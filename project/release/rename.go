@@ -39,7 +39,7 @@ func (r *Release) FormerNames(ctx context.Context) []wire.Predecessor {
 // place returns the place of the release's files, without what only Git knows.
 func (c *Config) place() place {
 	host, _ := os.Hostname() // without one, all machines count as the same
-	here := place{host: host, dir: project.RealPath(c.folder()), named: c.Named || c.File.Dir == ""}
+	here := place{host: host, dir: project.RealPath(c.folder()), named: c.Named || c.PlatformNamed || c.File.Dir == ""}
 	if c.File.Dir != "" {
 		here.marker = manifest.FileName
 	}

@@ -87,7 +87,7 @@ execution goes on. With --async, Covey prints the execution's name, for "covey e
 	f.BoolVar(&in.options.Replace, "replace", false, "take the place of the unfinished call with the same --idempotency-key")
 	f.StringVar(&in.options.OrderKey, "order-key", "", "asynchronous calls with this key run one at a time, in order")
 	f.StringVar(&in.options.Unique, "unique", "", "while an asynchronous call with this key waits or runs, print its ID instead of adding another")
-	f.StringVar(&in.options.After, "after", "", "begin the asynchronous call when this group has no unfinished call")
+	f.StringVar(&in.options.After, "after-group", "", "begin the asynchronous call when this group has no unfinished call")
 	durationFlag(f, &in.options.Delay, "delay", 0, "how long to postpone the asynchronous call, up to 366d")
 	groupFlags(cmd, "asynchronous call", &in.options.Group, &in.options.Priority)
 	return cmd
@@ -131,7 +131,7 @@ func (g invocationCommands) invoke(cmd *cobra.Command, in *invokeFlags, target s
 		if f, err := c.Function(ctx, app, name); err == nil && f.Current.IsJob(name) {
 			return g.invokeAsync(ctx, c, call, in)
 		}
-		return usagef("--wait, --delay, --group, --priority, --order-key, --unique, --after, --replace and --idempotency-key require --async")
+		return usagef("--wait, --delay, --group, --priority, --order-key, --unique, --after-group, --replace and --idempotency-key require --async")
 	}
 	reply, err := c.InvokeTo(ctx, call, g.env.Stdout)
 	if e, ok := errors.AsType[*client.Error](err); ok && e.Code == wire.CodeAsyncOnly {
