@@ -56,22 +56,24 @@ func TestAddressChangeOfAllNodesHealsThroughPeersFile(t *testing.T) {
 // A node that starts while its peer is down must keep the peer's saved address.
 func TestAddressChangeOfAbsentNodeSurvivesRestart(t *testing.T) {
 	t.Parallel()
-	fleet := clustertest.Start(t, 2, clustertest.NewPorts())
-	fleet.AwaitSettled()
-	a, b := fleet.Nodes()[0], fleet.Nodes()[1]
-	b.Kill()
-	a.Kill()
-	savePeer(t, a, b.Cluster(), "127.0.0.1:1", "127.0.0.1:2")
-	want := savedPeers(t, a)
-	a.Start()
-	a.AwaitReady()
-	if err := clustertest.PutValue(t.Context(), a, "app", 7); err != nil { // trigger a peer update
-		t.Fatal(err)
-	}
-	a.Stop()
-	if got := savedPeers(t, a); got != want {
-		t.Errorf("peers.json has become %s, was %s", got, want)
-	}
+	testenv.Simulate(t, func(t *testing.T) {
+		fleet := clustertest.Start(t, 2, clustertest.NewPorts())
+		fleet.AwaitSettled()
+		a, b := fleet.Nodes()[0], fleet.Nodes()[1]
+		b.Kill()
+		a.Kill()
+		savePeer(t, a, b.Cluster(), "127.0.0.1:1", "127.0.0.1:2")
+		want := savedPeers(t, a)
+		a.Start()
+		a.AwaitReady()
+		if err := clustertest.PutValue(t.Context(), a, "app", 7); err != nil { // trigger a peer update
+			t.Fatal(err)
+		}
+		a.Stop()
+		if got := savedPeers(t, a); got != want {
+			t.Errorf("peers.json has become %s, was %s", got, want)
+		}
+	})
 }
 
 // savePeer writes a peer's addresses to a node's peers.json. They default to the peer's

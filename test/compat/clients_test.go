@@ -101,6 +101,8 @@ func TestOlderClientKeepsNewerSettings(t *testing.T) {
 		"Grant": "app permissions to", "InstallRequest": "artifacts no_check", "SavedBackup": "bytes location started",
 		"SecretValue": "value", "VotersRequest": "voters",
 		"MapReport": "failed failures function last_failure status succeeded total updated", // only the map's own command writes it
+		// The program that makes a schedule states all of it each time, as it does for a call.
+		"ScheduleSpec": "attributes body content_type cron dry_run group key order_key priority qualifier unique zone",
 	} {
 		if untested[body] == fields {
 			delete(untested, body)
