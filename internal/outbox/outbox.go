@@ -3,6 +3,7 @@ package outbox
 
 const (
 	// Prefix begins the ID of each call that is submitted in a transaction, and IDPattern matches the whole ID.
+	// The time follows it, in hexadecimal milliseconds, so that the indexes of PostgreSQL and of the event store grow at their ends.
 	Prefix    = "tx-"
 	IDPattern = "^" + Prefix + "[A-Za-z0-9-]{1,64}$"
 
@@ -12,7 +13,7 @@ const (
 	// Migration creates the table. Covey only reads and deletes its rows.
 	Migration = `CREATE TABLE covey_outbox (
     seq        bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
-    id         text NOT NULL UNIQUE DEFAULT '` + Prefix + `' || gen_random_uuid(),
+    id         text NOT NULL UNIQUE DEFAULT '` + Prefix + `' || to_hex((extract(epoch FROM clock_timestamp()) * 1000)::bigint) || gen_random_uuid(),
     app        text NOT NULL,
     name       text NOT NULL,
     options    text NOT NULL DEFAULT '{}',

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -75,7 +76,7 @@ func (task outbox) submitAll(ctx context.Context, inputs []any, o callOptions) (
 				options.ContentType = ""
 			}
 			encoded, _ := json.Marshal(options) // strings and numbers
-			id := wire.OutboxPrefix + rand.Text()
+			id := wire.OutboxPrefix + strconv.FormatInt(time.Now().UnixMilli(), 16) + rand.Text()
 			rows = append(rows, fmt.Sprintf("($1, $2, $%d, $%d, coalesce($%d::bytea, ''))", len(args)+1, len(args)+2, len(args)+3))
 			args = append(args, id, string(encoded), payload)
 			inserted = append(inserted, receipt{Receipt: covey.Receipt{ID: id}})

@@ -18,6 +18,8 @@ const { currentTrace } = require('./telemetry.js');
 const [rowsAtOnce, bytesAtOnce] = [1000, 16 << 20];
 const [maxName, maxAttributes, maxOptions] = [256, 32 << 10, 64 << 10];
 
+const newId = () => `tx-${Date.now().toString(16)}${randomBytes(11).toString('hex').slice(0, 21)}`;
+
 /**
  * Makes calls part of a transaction. All are checked first, because a refused INSERT would abort it.
  * @type {(remote: any, tx: unknown, target: string, calls: Call[]) => Promise<import('./packed.js').Receipt[]>}
@@ -26,7 +28,7 @@ async function insert(remote, tx, target, calls) {
 	const execute = executorOf(tx);
 	const [app, name] = resolve(remote, target);
 	/** @type {Row[]} */
-	const rows = calls.map((call) => [app, name, `tx-${randomBytes(16).toString('hex')}`, optionsOf(call, app, name), Buffer.from(call.body)]);
+	const rows = calls.map((call) => [app, name, newId(), optionsOf(call, app, name), Buffer.from(call.body)]);
 	for (const chunk of chunks(rows)) {
 		const values = chunk.map((row, i) => `(${row.map((_, j) => `$${i * row.length + j + 1}`).join(', ')})`);
 		await execute(`INSERT INTO covey_outbox (app, name, id, options, payload) VALUES ${values.join(', ')}`, chunk.flat());

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import time
 from collections.abc import Generator, Iterator, Sequence
 from typing import Any
 
@@ -26,7 +27,7 @@ _MAX_NAME, _MAX_ATTRIBUTES, _MAX_OPTIONS = 256, 32 << 10, 64 << 10
 def submit(remote: Any, tx: Any, target: str, calls: Sequence[_Submission], attributes: Options, trace: Options) -> Generator[Any, Any, list[CallID]]:
     """Make calls part of a transaction. All are checked first, because a refused INSERT would abort it."""
     for call in calls:
-        call.id = "tx-" + os.urandom(16).hex()
+        call.id = f"tx-{time.time_ns() // 1_000_000:x}{os.urandom(11).hex()[:21]}"
     app, name = _resolve(remote, target)
     rows = [(app, name, call.id, _options_of(call, app, name, attributes, trace), bytes(call.body)) for call in calls]
     if _is(tx, f"{__package__}._atomic", "OnCommit"):
